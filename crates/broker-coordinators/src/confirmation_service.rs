@@ -1,10 +1,10 @@
 //! The gRPC service through which other brokers learn whether a coordinator on this broker serves a
-//! partition. They ask before they name this broker in a response to FindCoordinator.
+//! partition, and whether its groups have rejoined after an undelete.
 
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::LinkPeer;
 use klamm_rpc::stubs::replication::v1::coordinators_server::{Coordinators, CoordinatorsServer};
-use klamm_types::{LeaderEpoch, PartitionId};
+use klamm_types::{LeaderEpoch, PartitionId, Timestamp, TopicId};
 use tonic::{Request, Response, Status};
 
 use crate::groups::GroupCoordinator;
@@ -49,5 +49,17 @@ impl Coordinators for CoordinatorService {
             return Err(Status::invalid_argument("the topic is not that of a coordinator"));
         };
         Ok(Response::new(pb::ConfirmCoordinatorResponse { serves }))
+    }
+
+    async fn check_undelete(
+        &self,
+        request: Request<pb::CheckUndeleteRequest>,
+    ) -> Result<Response<pb::CheckUndeleteResponse>, Status> {
+        let (peer, request) = LinkPeer::split(request);
+        self.groups.peers.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
+        let id = request.topic_id[..]
+            .try_into()
+            .map_err(|_| Status::invalid_argument("a topic id has 16 bytes"))?;
+        Ok(Response::new(self.groups.check_undelete(TopicId(id), Timestamp(request.undeleted_at_ms)).await))
     }
 }

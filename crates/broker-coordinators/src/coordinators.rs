@@ -7,7 +7,7 @@ use klamm_config::ServerSettings;
 use tonic::service::Routes;
 
 use crate::confirmation_service::CoordinatorService;
-use crate::groups::{GroupCoordinator, GroupCoordinatorConfig};
+use crate::groups::{GroupCoordinator, GroupCoordinatorConfig, ReadPauses};
 use crate::share::leader::SharePartitions;
 use crate::share::{
     DeadLetterConfig, DeadLetters, ShareCoordinator, ShareCoordinatorConfig, ShareService, ShareStateClient,
@@ -30,6 +30,7 @@ pub struct CoordinatorsConfig {
 #[derive(Clone, Debug)]
 pub struct Coordinators {
     pub groups: GroupCoordinator,
+    pub read_pauses: ReadPauses,
     pub transactions: Transactions,
     pub share_coordinator: ShareCoordinator,
     pub share_state: ShareStateClient,
@@ -68,6 +69,9 @@ impl Coordinators {
         let groups = GroupCoordinator::new(groups, Arc::clone(&replicas), clock, clients);
         broker.add_publisher(groups.runtime().clone());
         broker.spawn_on_control("the maintenance of group offsets", groups.maintain_topic());
+        let read_pauses = ReadPauses::new(clock);
+        broker
+            .spawn("the read pauses after undeletes", groups.clone().keep_ending_pauses(read_pauses.clone()));
 
         let metadata = (controller, Arc::clone(&peers.metadata));
         let coordinator = TransactionCoordinator::new(transactions, Arc::clone(&replicas), clock, metadata);
@@ -78,7 +82,15 @@ impl Coordinators {
         let transactions = Transactions { coordinator, markers, peers };
         let sending = MarkerSender::new(transactions.clone()).run(broker.stopped());
         broker.spawn("the marker sender", sending);
-        Self { groups, transactions, share_coordinator, share_state, dead_letters, share_partitions }
+        Self {
+            groups,
+            read_pauses,
+            transactions,
+            share_coordinator,
+            share_state,
+            dead_letters,
+            share_partitions,
+        }
     }
 
     /// Adds the gRPC services that other brokers call.

@@ -1,6 +1,7 @@
 //! The group coordinator: a [`CoordinatorRuntime`] with its state in `__consumer_offsets`.
 
 mod lag;
+mod read_pauses;
 mod share;
 mod verifications;
 
@@ -28,6 +29,7 @@ use crate::runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, Reques
 use crate::share::ShareStateClient;
 
 pub use lag::{GroupLag, GroupOverview};
+pub use read_pauses::ReadPauses;
 pub use share::{ShareOffset, ShareOffsets};
 pub use verifications::{VerificationGuard, Verifications};
 

@@ -320,7 +320,6 @@ impl<S: Shard> CoordinatorRuntime<S> {
             let mut pending = shard.host.topics.lock();
             pending.changed.extend(changes.changed.iter().cloned());
             pending.deleted.extend(changes.deleted.iter().cloned());
-            pending.created.extend(&changes.created);
             pending.purged.extend(&changes.purged);
             drop(pending);
             shard.host.changes.wake();
@@ -394,7 +393,6 @@ fn local_replicas(
 fn topic_changes(delta: &MetadataDelta) -> TopicChanges {
     let mut changes = TopicChanges::default();
     changes.changed.extend(delta.created_topics().map(|topic| topic.name.clone()));
-    changes.created.extend(delta.created_topics().map(|topic| topic.id));
     for step in delta.changed_partitions() {
         if step.old.is_none_or(|old| old.replicas != step.new.replicas) {
             changes.changed.insert(step.topic.name.clone());

@@ -70,8 +70,9 @@ impl Plan {
         if facts.is_some() {
             groups = admin.groups_with_positions(topic.id).await.ok();
             if request.new_name == topic.name || request.aside_name.is_some() {
-                interim =
-                    find(admin, &request.new_name).await?.filter(|other| other.topic_id.0 != topic.id.0);
+                interim = find(admin, &request.new_name)
+                    .await?
+                    .filter(|other| !topic.id.is_same_topic(other.topic_id.into()));
             }
         }
         if interim.is_none() {
@@ -178,7 +179,7 @@ pub async fn wait_for_leaders(admin: &Admin, name: &str, id: TopicId) -> Result<
     let deadline = Instant::now() + LEADERS_WAIT;
     loop {
         let error = match admin.wait_for_leaders(name).await {
-            Ok(view) if view.topic_id.0 == id.0 => return Ok(view),
+            Ok(view) if id.is_same_topic(view.topic_id.into()) => return Ok(view),
             Ok(_) => ApiError { code: ErrorCode::UnknownTopicId, message: None }.into(),
             Err(error) => error,
         };

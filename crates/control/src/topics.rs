@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use klamm_metadata::{ConfigResource, MetadataRecord, PartitionRegistration, TopicImage};
 use klamm_types::{
-    BrokerId, ErrorCode, MIRROR_STATE, PartitionId, Timestamp, TopicId, TopicName, TopicNameError,
+    BrokerId, ErrorCode, LeaderEpoch, MIRROR_STATE, PartitionId, Timestamp, TopicId, TopicName,
+    TopicNameError,
 };
 
 use crate::configuration_control::ConfigValueError;
@@ -427,8 +428,8 @@ fn replication_factor(topic: &TopicImage) -> usize {
     topic.partition(PartitionId(0)).map_or(1, |first| first.target_replicas().len())
 }
 
-/// The partitions begin at the highest leader epoch that a topic with this name has in the trash. librdkafka ignores
-/// metadata with a lower epoch than it has seen for a name, so its consumers would never read them.
+/// The partitions begin above the leader epochs of the topics with this name in the trash. A consumer that still has a
+/// position in one of those then detects a truncation to offset 0 (KIP-320), and skips no record.
 fn push_partitions(
     draft: &mut Draft,
     topic: TopicId,
@@ -440,7 +441,7 @@ fn push_partitions(
     let earlier = namesakes.flat_map(|trashed| trashed.topic.partitions());
     let highest = earlier.map(|(_, partition)| partition.leader_epoch).max();
     for (i, mut registration) in partitions.into_iter().enumerate() {
-        registration.leader_epoch = highest.unwrap_or(registration.leader_epoch);
+        registration.leader_epoch = highest.and_then(LeaderEpoch::next).unwrap_or(registration.leader_epoch);
         let partition =
             PartitionId(i32::try_from(first + i).expect("a request adds at most 10,000 partitions"));
         draft.push(MetadataRecord::PartitionCreated { topic, partition, registration });

@@ -73,8 +73,6 @@ pub struct RecordPosition {
 pub struct TopicChanges {
     /// Topics that were created, got more partitions, or whose replicas moved to other racks.
     pub changed: BTreeSet<TopicName>,
-    /// Those of them that were created or have come back.
-    pub created: BTreeSet<TopicId>,
     /// Topics that were deleted, with the names that they had. They may have come back since.
     pub deleted: BTreeSet<(TopicName, TopicId)>,
     /// Topics that were erased from the trash.

@@ -33,8 +33,9 @@ impl TrashStep {
     pub(crate) fn create(mut self, id: TopicId, name: &str) -> Self {
         let name = TopicName::new(name).unwrap();
         self.changes.changed.insert(name.clone());
-        self.changes.created.insert(id);
-        let registration = PartitionRegistration::new(vec![BrokerId(1)], vec![BrokerId(1)]);
+        let mut registration = PartitionRegistration::new(vec![BrokerId(1)], vec![BrokerId(1)]);
+        let namesakes = self.image().trash.topics().filter(|trashed| trashed.topic.name == name);
+        registration.leader_epoch = LeaderEpoch(namesakes.count().try_into().unwrap());
         let partition =
             MetadataRecord::PartitionCreated { topic: id, partition: PartitionId(0), registration };
         self.with(&MetadataRecord::TopicCreated { id, name }).with(&partition)
@@ -50,11 +51,11 @@ impl TrashStep {
     pub(crate) fn undelete(mut self, id: TopicId, name: &str) -> Self {
         let name = TopicName::new(name).unwrap();
         self.changes.changed.insert(name.clone());
-        self.changes.created.insert(id);
         let trashed = self.image().trash.topic(id).unwrap().topic.clone();
         let at = self.image().undeletion(id).map_or(self.wall, |last| last.at.max(self.wall)).plus_millis(1);
+        let name_was_reused = self.changes.deleted.iter().any(|(old, other)| *old == name && *other != id);
         let undeletion =
-            Undeletion { at, name_was_reused: false, leader_epoch: LeaderEpoch(1), retention_pause: None };
+            Undeletion { at, name_was_reused, leader_epoch: LeaderEpoch(1), retention_pause: None };
         self = self.with(&MetadataRecord::TopicUndeleted { id, name });
         for (partition, registration) in trashed.partitions() {
             let registration = (**registration).clone();

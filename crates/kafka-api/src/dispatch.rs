@@ -1,7 +1,7 @@
 //! Decodes requests and passes them to the handlers.
 
 pub(crate) mod context;
-pub(crate) mod known_positions;
+pub(crate) mod quirks;
 pub(crate) mod responder;
 pub(crate) mod response;
 pub(crate) mod table;
@@ -67,7 +67,7 @@ pub(crate) fn dispatch(
 ) -> Result<Dispatched, RequestError> {
     let decoded_bytes = usize::try_from(decoded.bytes()).unwrap_or(usize::MAX);
     let budget = Budget::new(decoded_bytes, Budget::REQUEST_ELEMENTS_MAX);
-    let Frame { bytes, memory } = frame;
+    let Frame { bytes, memory, oversized } = frame;
     if peer.session.expects_bare_token() {
         return Ok(login_step(peer, &bytes));
     }
@@ -93,7 +93,7 @@ pub(crate) fn dispatch(
         connection: peer.connection,
         connection_end: peer.end.clone(),
         software: peer.software.clone(),
-        positions: peer.positions.clone(),
+        connected_at: peer.connected_at,
         peer: peer.address,
         listener: peer.listener.clone(),
         session: peer.session.clone(),
@@ -105,6 +105,7 @@ pub(crate) fn dispatch(
         quota: None,
         client: client.clone(),
         contention: client.on_request(),
+        oversized,
         memory: RequestMemory::new(kept, decoded),
     };
     let dispatched = table.call(context, reader);

@@ -47,7 +47,7 @@ cluster_state_keys! {
     LowestMinIsr = "lowest-min-isr",
     /// What the nodes' files say about unclean elections.
     UncleanDefault = "unclean-default",
-    /// A topic that has come back from the trash under another name.
+    /// The public id of a topic that has come back from the trash under another name.
     Renamed = "renamed/",
     /// The last [return](crate::Undeletion) of a topic from the trash.
     Undeleted = "undeleted/",
@@ -100,10 +100,8 @@ impl ClusterStateKey {
             Self::Defaults | Self::ProvisionalDefaults | Self::DeclinedDefaults => false,
             // The controller derives these again from the reports of the new brokers.
             Self::LowestMinIsr | Self::UncleanDefault | Self::WithoutStore => false,
-            // Only the clients of the lost cluster knew the old name.
-            Self::Renamed => false,
             // The restored cluster has the topics and the trash that these describe.
-            Self::Undeleted | Self::AclChange | Self::Mirror => true,
+            Self::Renamed | Self::Undeleted | Self::AclChange | Self::Mirror => true,
             // The command that has asked for it has ended with the lost cluster.
             Self::WritePause => false,
             // The restored cluster makes a claim of its own, perhaps at another location.

@@ -96,6 +96,23 @@ impl TopicId {
 
     const TEXT_LEN: usize = 22;
     const ALPHABET: &'static [u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+    /// The id that clients see after the topic was renamed. A topic that returns to a name gets the id that it had
+    /// under that name.
+    #[must_use]
+    pub fn renamed(self, old_name: &str, new_name: &str) -> Self {
+        let fnv1a = |name: &str| {
+            name.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+                (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+            })
+        };
+        Self((u128::from_be_bytes(self.0) ^ u128::from(fnv1a(old_name) ^ fnv1a(new_name))).to_be_bytes())
+    }
+
+    /// Whether both are ids of one topic, which may have been [renamed](Self::renamed). The first half is random.
+    pub fn is_same_topic(self, other: Self) -> bool {
+        self.0[..8] == other.0[..8]
+    }
 }
 
 impl fmt::Display for TopicId {

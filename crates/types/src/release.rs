@@ -21,6 +21,8 @@ const FIRST_FEATURES: [(&str, Release); 5] = [
 pub struct Release([u32; 3]);
 
 impl Release {
+    pub const V0_6: Self = Self([0, 6, 0]);
+
     /// Parses `MAJOR.MINOR.PATCH`, and ignores a suffix such as `-rc.1`.
     pub fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split(['.', '-', '+']).map(|part| part.parse().ok());

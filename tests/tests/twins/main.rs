@@ -2,6 +2,7 @@
 //! does not do. `docs/internals/campaigns.md` describes them.
 
 mod application;
+mod deleted_topic;
 mod driver;
 mod ledger;
 mod program;

@@ -9,6 +9,7 @@ use klamm_client::{Admin, ClientOptions, Cluster as Connections, NodeAddress};
 use klamm_tests::cluster::{Cluster, ClusterSpec, HarnessError, wait_for};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::rounds::Outage;
+use klamm_tests::tools::Jars;
 use klamm_types::SplitMix64;
 use tokio::sync::watch;
 use tokio::task::{LocalSet, spawn_local};
@@ -61,7 +62,7 @@ pub(crate) async fn run(
 ) -> Vec<Harms> {
     fs::create_dir_all(directory).unwrap();
     let start = Instant::now();
-    let mut nodes = Nodes::start(system, installed).await.unwrap();
+    let mut nodes = Nodes::start(system, &installed.jars).await.unwrap();
     let addresses = nodes.bootstrap();
     let bootstrap = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let programs = async {
@@ -142,13 +143,13 @@ async fn conduct(
     Ok(times + &format!("{:.3?} the end\n", start.elapsed()))
 }
 
-enum Nodes {
+pub(crate) enum Nodes {
     Klamm(Cluster),
     Kafka(Kafka),
 }
 
 impl Nodes {
-    async fn start(system: System, installed: &Installed) -> Result<Self, HarnessError> {
+    pub(crate) async fn start(system: System, jars: &Jars) -> Result<Self, HarnessError> {
         let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
         Ok(match system {
             System::Klamm => {
@@ -161,12 +162,12 @@ impl Nodes {
                 spec.machine_options.extend(
                     ["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"].map(str::to_owned),
                 );
-                Self::Kafka(Kafka::start(&installed.jars, &spec).await?)
+                Self::Kafka(Kafka::start(jars, &spec).await?)
             }
         })
     }
 
-    fn bootstrap(&self) -> Vec<NodeAddress> {
+    pub(crate) fn bootstrap(&self) -> Vec<NodeAddress> {
         match self {
             Self::Klamm(cluster) => cluster.bootstrap(),
             Self::Kafka(kafka) => kafka.bootstrap(),

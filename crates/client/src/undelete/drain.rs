@@ -107,7 +107,9 @@ impl Reader {
         let mut consumer = Consumer::new(admin.cluster(), options);
         let mut open = Vec::new();
         for (at, end) in ends {
-            let position = self.positions.get(&at.partition).copied().unwrap_or(Offset::ZERO);
+            // An offset beyond the end is still from the deleted topic.
+            let position = self.positions.get(&at.partition).filter(|position| *position <= end);
+            let position = position.copied().unwrap_or(Offset::ZERO);
             if position < *end {
                 consumer.assign(at.clone(), Position::Offset(position.max(Offset::ZERO)));
                 open.push((at, *end));

@@ -25,6 +25,11 @@ impl Plan {
                 groups.join(", ")
             ),
         });
+        if self.groups.iter().flatten().any(|one| one.state != "Empty" && one.kind != "share") {
+            effects.push(format!(
+                "Reads of {new_name} pause until its running groups have rejoined, for at most 45 seconds."
+            ));
+        }
         effects.push(
             "Retention by time pauses at first, so the time in the trash deletes no record; `klamm topic describe` then says until when.".to_owned(),
         );
@@ -90,7 +95,7 @@ impl Plan {
         warnings.push("Consumers that assign partitions by hand or keep their own offsets must not run during the swap.".to_owned());
         if !self.memberless_groups.is_empty() {
             warnings.push(format!(
-                "These groups have offsets but no members, so they may have such consumers, which would skip records: {}.",
+                "These groups have offsets but no members, so they may have such consumers, which would skip or repeat records: {}.",
                 self.memberless_groups.join(", ")
             ));
         }

@@ -28,6 +28,8 @@ pub struct Undelete {
     /// Whether a partition may come back without the brokers that are known to have all its records.
     pub accept_loss: bool,
     pub acls: AclPolicy,
+    /// Whether clients see the same id under `new_name`.
+    pub keeps_public_id: bool,
 }
 
 impl Undelete {
@@ -40,6 +42,7 @@ impl Undelete {
             aside_name: None,
             accept_loss: false,
             acls: AclPolicy::Restore,
+            keeps_public_id: false,
         }
     }
 }
@@ -50,6 +53,7 @@ struct Return<'a> {
     name: &'a TopicName,
     if_leaderless: IfLeaderless,
     retention_pause: Option<Timestamp>,
+    keeps_public_id: bool,
 }
 
 impl ReplicationControl<'_> {
@@ -70,7 +74,9 @@ impl ReplicationControl<'_> {
         }
         let if_leaderless = if wanted.accept_loss { IfLeaderless::AcceptLoss } else { IfLeaderless::Refuse };
         let retention_pause = pauses::retention_pause(self.image, trashed, now);
-        self.bring_back(&mut draft, &Return { trashed, name, if_leaderless, retention_pause }, now)?;
+        let keeps_public_id = wanted.keeps_public_id;
+        let topic = Return { trashed, name, if_leaderless, retention_pause, keeps_public_id };
+        self.bring_back(&mut draft, &topic, now)?;
         wanted.acls.give(&mut draft, &acls, name);
         note_acl_changes(&mut draft, self.image);
         Ok(ControlResult::atomic(draft.records, ()))
@@ -113,12 +119,18 @@ impl ReplicationControl<'_> {
             return Err(TrashError::NameReserved { name: trashed.topic.name.clone() });
         }
         let retention_pause = self.image.retention_pause(id);
-        let topic = Return { trashed: &trashed, name, if_leaderless: IfLeaderless::Wait, retention_pause };
+        let topic = Return {
+            trashed: &trashed,
+            name,
+            if_leaderless: IfLeaderless::Wait,
+            retention_pause,
+            keeps_public_id: false,
+        };
         self.bring_back(draft, &topic, now)
     }
 
     fn bring_back(&self, draft: &mut Draft, topic: &Return<'_>, now: Timestamp) -> Result<(), TrashError> {
-        let Return { trashed, name, if_leaderless, retention_pause } = *topic;
+        let Return { trashed, name, if_leaderless, retention_pause, keeps_public_id } = *topic;
         let id = trashed.topic.id;
         if let Some(other) = draft.image().topics.topic_like(name) {
             return Err(TrashError::NameTaken { other: other.name.clone() });
@@ -128,7 +140,8 @@ impl ReplicationControl<'_> {
             if is_reserved(draft.image(), id, name) {
                 return Err(TrashError::NameReserved { name: name.clone() });
             }
-            draft.image().records_of_renaming(id).into_iter().for_each(|record| draft.push(record));
+            let records = draft.image().records_of_renaming(&trashed.topic, name, keeps_public_id);
+            records.into_iter().for_each(|record| draft.push(record));
         }
         for (key, value) in trashed.settings.iter() {
             let resource = ConfigResource::Topic(name.clone());

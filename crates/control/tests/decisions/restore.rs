@@ -346,14 +346,13 @@ fn founded(cluster: &mut Cluster, brokers: &[i32]) -> MetadataImage {
 fn of_the_planners_keys_a_restore_keeps_the_schemas_and_merges_the_defaults() {
     let mut cluster = cluster();
     cluster.set_level(PLANNER_LEVEL);
-    let kept = ["schemas/floor", "schemas/id/t/.", "schemas/topic/t"];
+    let kept = ["renamed/x", "schemas/floor", "schemas/id/t/.", "schemas/topic/t"];
     let dropped = [
         "automatic",
         "balance",
         "defaults/1",
         "lowest-min-isr",
         "node/1",
-        "renamed/x",
         "replicas/x",
         "store/s3://b",
         "unclean-default",

@@ -120,7 +120,7 @@ fn a_topic_comes_back_with_its_id_settings_pointers_and_later_epochs() {
 }
 
 #[test]
-fn a_new_topic_has_no_lower_leader_epoch_than_its_namesake_in_the_trash() {
+fn a_new_topic_has_a_higher_leader_epoch_than_its_namesake_in_the_trash() {
     let (mut cluster, id) = cluster();
     cluster.reassign("t", Some(&[2, 3])).expect("it is accepted");
     let old = cluster.partition("t", 0).leader_epoch;
@@ -129,16 +129,49 @@ fn a_new_topic_has_no_lower_leader_epoch_than_its_namesake_in_the_trash() {
         cluster.topic(new, 1, &[&[1]]);
     }
     assert!(old.0 > 0);
-    assert_eq!(["t", "u"].map(|new| cluster.partition(new, 0).leader_epoch.0), [old.0, 0]);
+    assert_eq!(["t", "u"].map(|new| cluster.partition(new, 0).leader_epoch.0), [old.0 + 1, 0]);
 }
 
 #[test]
-fn only_a_topic_that_comes_back_under_another_name_counts_as_renamed() {
+fn a_public_id_has_one_name_once_all_brokers_are_upgraded() {
     let (mut cluster, topic) = cluster();
-    for (new_name, is_renamed) in [("t", false), ("t-old", true)] {
-        delete(&mut cluster, &[topic], None);
-        undelete(&mut cluster, topic, new_name, true).unwrap();
-        assert_eq!(cluster.image.is_renamed(topic), is_renamed);
+    let rename = |cluster: &mut Cluster, old: &str, new: &str, keeps_public_id| {
+        delete(cluster, &[topic], None);
+        let wanted = Undelete {
+            new_name: name(new),
+            accept_loss: true,
+            keeps_public_id,
+            ..Undelete::of(topic, name(old))
+        };
+        let result = cluster.replication().undelete_topic(&wanted, NOON).unwrap();
+        cluster.commit(result);
+        (cluster.image.public_id(topic), cluster.image.is_renamed_with_same_id(topic))
+    };
+    run_release(&mut cluster, "0.5.0");
+    assert_eq!(rename(&mut cluster, "t", "t", false), (topic, false));
+    assert_eq!(rename(&mut cluster, "t", "u", false), (topic, true));
+    run_release(&mut cluster, "0.6.0");
+    assert_eq!(cluster.image.public_id(topic), topic, "an upgrade changes no id");
+    assert_eq!(rename(&mut cluster, "u", "v", true), (topic, true));
+
+    let (public, _) = rename(&mut cluster, "v", "w", false);
+    let found = [public, topic].map(|id| cluster.image.topic_by_public_id(id).map(|found| found.id));
+    assert_eq!(found, [Some(topic), None]);
+    assert_eq!(rename(&mut cluster, "w", "v", false), (topic, false));
+    assert_eq!(rename(&mut cluster, "v", "w", false), (public, false));
+    run_release(&mut cluster, "0.5.0");
+    assert_eq!(cluster.image.public_id(topic), topic, "all brokers show the same id during a downgrade");
+    assert_eq!(cluster.image.stored_id(public), topic);
+}
+
+/// Registers all brokers again with this release.
+fn run_release(cluster: &mut Cluster, release: &str) {
+    for broker in cluster.image.clone().cluster.brokers() {
+        let mut broker = BrokerRegistration::clone(broker);
+        broker.epoch.0 += 1_000;
+        broker.features =
+            vec![FeatureRange { name: format!("klamm.release.{release}"), level_min: 0, level_max: 0 }];
+        commit(cluster, MetadataRecord::BrokerRegistered(broker));
     }
 }
 

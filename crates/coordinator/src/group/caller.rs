@@ -14,6 +14,8 @@ pub struct Caller {
     /// The client's address, as `/10.0.0.1`.
     pub client_host: String,
     pub visible_topics: VisibleTopics,
+    /// Whether the client may keep its positions when it is fenced. Only an empty assignment makes it drop them.
+    pub keeps_positions: bool,
 }
 
 type TopicPredicate = dyn Fn(&str) -> bool + Send + Sync;

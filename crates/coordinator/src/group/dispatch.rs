@@ -67,11 +67,6 @@ impl Shard for GroupShard {
                 step.respond(id, GroupResponse::FetchOffsets(response));
             }
             GroupRequest::DeleteOffsets(_, delete) => OffsetStep::new(self, step).delete_offsets(id, &delete),
-            GroupRequest::Fence(group, member, topics) => {
-                let is_fenced =
-                    self.has_member(&group, &member) && self.try_fence_stale(step, &group, &topics);
-                step.respond(id, GroupResponse::HasMember(is_fenced));
-            }
             GroupRequest::DeleteGroup(group) => self.delete_group(step, id, &group),
         }
     }
@@ -96,7 +91,12 @@ impl Shard for GroupShard {
             GroupQuery::HasMember(group, member) => {
                 GroupResponse::HasMember(self.has_member(&group, &member))
             }
-            GroupQuery::ListWithPositions(topic) => GroupResponse::List(self.list_with_positions(topic)),
+            GroupQuery::HasRejoined(topic, at) => {
+                GroupResponse::HasRejoined(self.has_rejoined(&context.image, topic, at))
+            }
+            GroupQuery::ListWithPositions(topic) => {
+                GroupResponse::List(self.list_with_positions(context.image.stored_id(topic)))
+            }
             GroupQuery::List { states, types } => GroupResponse::List(self.list_groups(&states, &types)),
         }
     }
@@ -110,16 +110,9 @@ impl Shard for GroupShard {
                 TimerKey::OffsetExpiry => return OffsetStep::new(self, step).expire_offsets(),
                 TimerKey::TopicDeletion => return OffsetStep::new(self, step).sweep_deleted_topics(),
                 TimerKey::GroupDeletion(group, request) => return self.delete_group(step, request, &group),
-                TimerKey::NewTopic(group, topic) => {
-                    OffsetStep::new(self, step).begin_at_zero(&group, topic);
-                    if step.effects.records.len() >= MOVE_RECORDS_MAX {
-                        return;
-                    }
-                }
+                TimerKey::Rejoin(group) => self.check_rejoin(step, &group),
                 TimerKey::OffsetMoves(group) => {
-                    if OffsetStep::new(self, step).has_stale_members(&group) {
-                        self.fence_members(step, &group);
-                    }
+                    self.maybe_fence_members(step, &group);
                     OffsetStep::new(self, step).move_offsets(&group);
                     if step.effects.records.len() >= MOVE_RECORDS_MAX {
                         return;
@@ -146,7 +139,6 @@ impl Shard for GroupShard {
         let step = &mut Step { context, effects };
         OffsetStep::new(self, step).delete_offsets_of_topics(changes);
         OffsetStep::new(self, step).follow_topics(changes);
-        self.continue_in_new_topics(step, changes);
         self.on_topics_changed_for_consumer_groups(step, changes);
         self.forget_topics_of_share_groups(step, &changes.erased(context));
     }
@@ -155,6 +147,7 @@ impl Shard for GroupShard {
         let step = &mut Step { context, effects };
         self.timers = Timers::default();
         self.sweeps = Sweeps::default();
+        self.resume_rejoins(step);
         OffsetStep::new(self, step).schedule_offset_expiry();
         let groups: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in groups {

@@ -1,61 +1,87 @@
-//! Fences the members of a group whose positions belong to another topic than the one that has the name.
+//! Fences the members of a group whose topic was undeleted, and tracks whether they have rejoined.
 //!
-//! On `UNKNOWN_MEMBER_ID`, clients drop their positions, join again and fetch the committed offsets. In an
-//! ordinary rebalance they would commit or keep those positions.
+//! On `UNKNOWN_MEMBER_ID`, clients drop their positions, join again and fetch the committed offsets. In an ordinary
+//! rebalance they would commit or keep those positions. Brokers return no records of the topic until then.
 
-use klamm_metadata::TopicImage;
-use klamm_types::TopicId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use klamm_metadata::{MetadataImage, PersistentMap, Undeletion};
+use klamm_types::{Timestamp, TopicId};
 
 use super::GroupId;
 use super::consumer::ConsumerStep;
-use super::offsets::OffsetStep;
-use super::shard::{GroupShard, Membership, Step};
+use super::shard::{GroupShard, Membership, Rejoin, Step};
 use super::streams::StreamsStep;
-use crate::TopicChanges;
+use super::timer::TimerKey;
+
+const CHECK_INTERVAL_MS: i64 = 100;
+/// How long a new coordinator waits, since it cannot know how many members are missing: two heartbeat intervals.
+const FAILOVER_WAIT_MS: i64 = 10_000;
 
 impl GroupShard {
-    /// Removes all members of a group.
-    pub(super) fn fence_members(&mut self, step: &mut Step<'_>, id: &GroupId) {
-        match self.group(id).map(|group| &group.membership) {
-            Some(Membership::Classic(_)) => self.fence_classic_members(step, id),
-            Some(Membership::Consumer(_)) => ConsumerStep::new(self, step, id).fence_members(),
-            Some(Membership::Streams(_)) => StreamsStep::new(self, step, id).fence_members(),
-            Some(Membership::Simple | Membership::Share(_)) | None => {}
+    /// Removes all members of a group, if they may have stale positions in an undeleted topic.
+    pub(super) fn maybe_fence_members(&mut self, step: &mut Step<'_>, id: &GroupId) {
+        let Some(group) = self.group(id) else { return };
+        let image = &step.context.image;
+        let topics = group.stale_topics(image, group.offsets.movable(image));
+        if topics.is_empty() {
+            return;
         }
+        let mut rejoin = self.rejoins.get(id).cloned().unwrap_or_default();
+        rejoin.topics.extend(topics);
+        rejoin.member_count = rejoin.member_count.max(group.membership.member_count());
+        match &group.membership {
+            Membership::Classic(_) => self.fence_classic_members(step, id),
+            Membership::Consumer(_) => ConsumerStep::new(self, step, id).fence_members(),
+            Membership::Streams(_) => StreamsStep::new(self, step, id).fence_members(),
+            Membership::Simple | Membership::Share(_) => {}
+        }
+        self.await_rejoin(step, id, Rejoin { waited_ms: 0, ..rejoin }, CHECK_INTERVAL_MS);
     }
 
-    /// Lets the running readers of a topic in the trash continue at the start of a new topic of its name.
-    /// Members that still have partitions of the deleted topic would use its offsets in the new one, and those
-    /// that already have the new one have found no offsets.
-    pub(super) fn continue_in_new_topics(&mut self, step: &mut Step<'_>, changes: &TopicChanges) {
-        let context = step.context;
-        for new in changes.created.iter().filter_map(|id| context.image.topics.topic(*id)) {
-            let Some(old) = context.deleted_namesake(new) else { continue };
-            let groups = self.groups.clone();
-            for (id, group) in groups.iter() {
-                if OffsetStep::new(self, step).maybe_begin_at_zero(id, old, new)
-                    && (group.membership.holds(old) || group.membership.holds(new))
-                {
-                    self.fence_members(step, id);
-                }
+    /// Waits for the members that the previous coordinator may have fenced.
+    pub(super) fn resume_rejoins(&mut self, step: &Step<'_>) {
+        self.rejoins = PersistentMap::new();
+        let undeletions = step.context.image.undeletions();
+        let swaps: Vec<_> =
+            undeletions.filter(|(_, one)| one.name_was_reused && one.is_recent(step.context.wall)).collect();
+        for (id, group) in self.groups.clone().iter() {
+            let topics: BTreeSet<_> =
+                swaps.iter().map(|(id, _)| *id).filter(|id| group.offsets.has_topic(*id)).collect();
+            if !topics.is_empty() && !matches!(group.membership, Membership::Simple) {
+                let rejoin = Rejoin { topics, needs_rebalance: true, ..Rejoin::default() };
+                self.await_rejoin(step, id, rejoin, FAILOVER_WAIT_MS);
             }
         }
     }
 
-    /// Fences a group whose member has committed stale positions for `topics`, unless one of them is not known
-    /// here yet. Without its members, the group would not count as a reader when that topic is reported.
-    pub(super) fn try_fence_stale(&mut self, step: &mut Step<'_>, id: &GroupId, topics: &[TopicId]) -> bool {
-        let context = step.context;
-        if topics.iter().any(|topic| context.image.topics.topic(*topic).is_none()) {
-            return false;
+    pub(super) fn check_rejoin(&mut self, step: &mut Step<'_>, id: &GroupId) {
+        let Some(mut rejoin) = self.rejoins.remove(id) else { return };
+        let Some(group) = self.group(id) else { return };
+        let is_complete = group.membership.member_count() >= rejoin.member_count;
+        let is_overdue = rejoin.waited_ms >= Undeletion::READ_PAUSE_MS_MAX;
+        let is_settled = self.classic_group(id).is_none_or(|group| !group.is_rebalancing());
+        if (is_settled || is_overdue) && std::mem::take(&mut rejoin.needs_rebalance) {
+            self.rebalance_stable_group(step, id);
         }
-        for new in topics.iter().filter_map(|topic| context.image.topics.topic(*topic)) {
-            if let Some(old) = context.deleted_namesake(new) {
-                OffsetStep::new(self, step).maybe_begin_at_zero(id, old, new);
-            }
+        if !(is_overdue || (is_settled && is_complete)) {
+            self.await_rejoin(step, id, rejoin, CHECK_INTERVAL_MS);
         }
-        self.fence_members(step, id);
-        true
+    }
+
+    fn await_rejoin(&mut self, step: &Step<'_>, id: &GroupId, mut rejoin: Rejoin, wait_ms: i64) {
+        rejoin.waited_ms += wait_ms;
+        self.rejoins.insert(Arc::clone(id), rejoin);
+        self.timers.set(TimerKey::Rejoin(Arc::clone(id)), step.context.now.plus_millis(wait_ms));
+    }
+
+    /// Whether all members have dropped the positions that they had when `topic` was undeleted at this time.
+    pub(super) fn has_rejoined(&self, image: &MetadataImage, topic: TopicId, at: Timestamp) -> bool {
+        let mut active = self.groups.values().filter(|group| !group.membership.is_empty());
+        image.undeletion(topic).is_some_and(|known| known.at >= at)
+            && !self.rejoins.values().any(|rejoin| rejoin.topics.contains(&topic))
+            && !active.any(|group| group.stale_topics(image, group.offsets.misplaced(image)).contains(&topic))
     }
 
     pub(super) fn has_member(&self, id: &str, member: &str) -> bool {
@@ -69,14 +95,12 @@ impl GroupShard {
 }
 
 impl Membership {
-    /// Whether a member may have a partition of `topic`, to which the group subscribes.
-    fn holds(&self, topic: &TopicImage) -> bool {
+    fn member_count(&self) -> usize {
         match self {
-            // A cooperative member revokes and commits partitions after its assignment has lost them.
-            Self::Classic(_) => true,
-            Self::Consumer(group) => group.has_assigned(topic.id),
-            Self::Streams(group) => group.has_assigned_tasks(),
-            Self::Simple | Self::Share(_) => false,
+            Self::Classic(group) => group.members().len(),
+            Self::Consumer(group) => group.members.len(),
+            Self::Streams(group) => group.members.len(),
+            Self::Simple | Self::Share(_) => 0,
         }
     }
 }

@@ -19,7 +19,7 @@ use klamm_protocol::messages::{
     consumer_group_describe_response, describe_groups_response, list_groups_response, offset_fetch_request,
     offset_fetch_response, streams_group_describe_response,
 };
-use klamm_types::TopicId;
+use klamm_types::{Timestamp, TopicId};
 
 use super::share::{ShareQuery, ShareRequest, ShareResponse};
 use super::{Caller, GroupId, MemberId};
@@ -39,9 +39,6 @@ pub enum GroupRequest {
     FetchStableOffsets(Caller, offset_fetch_request::OffsetFetchRequestGroup),
     DeleteOffsets(Caller, OffsetDeleteRequest),
     DeleteGroup(GroupId),
-    /// Removes all members if the group has this one, whose positions in one of these topics are stale. The
-    /// response says whether they were removed.
-    Fence(GroupId, MemberId, Vec<TopicId>),
     ConsumerHeartbeat(Caller, ConsumerGroupHeartbeatRequest),
     Share(GroupId, ShareRequest),
     StreamsHeartbeat(Caller, Box<StreamsGroupHeartbeatRequest>),
@@ -61,6 +58,8 @@ pub enum GroupQuery {
     DescribeStreams(GroupId),
     /// Whether a group that commits offsets has this member.
     HasMember(GroupId, MemberId),
+    /// Whether the groups of this shard have rejoined since the topic was undeleted at this time.
+    HasRejoined(TopicId, Timestamp),
     /// The groups of this shard with offsets or share state in a topic, which may be in the trash.
     ListWithPositions(TopicId),
     /// The groups of this shard, filtered by state and type in lower case. An empty list matches all groups.
@@ -88,6 +87,7 @@ pub enum GroupResponse {
     DescribeConsumer(consumer_group_describe_response::DescribedGroup),
     List(Vec<list_groups_response::ListedGroup>),
     HasMember(bool),
+    HasRejoined(bool),
     Share(ShareResponse),
     StreamsHeartbeat(Box<StreamsHeartbeatOutcome>),
     DescribeStreams(Box<streams_group_describe_response::DescribedGroup>),

@@ -1,9 +1,10 @@
 //! The state of one partition of `__consumer_offsets`: its groups and timers.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_metadata::PersistentMap;
-use klamm_types::Offset;
+use klamm_types::{Offset, TopicId};
 
 use super::classic::ClassicGroup;
 use super::consumer::{ConsumerGroup, TopicHashes};
@@ -11,7 +12,7 @@ use super::offsets::{GroupOffsets, OpenTransactions, Sweeps};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
 use super::timer::TimerKey;
-use super::{GroupConfig, GroupId, GroupRecord, GroupResponse};
+use super::{GroupConfig, GroupId, GroupRecord, GroupResponse, MemberId};
 use crate::{Context, Effects, RequestId, Timers};
 
 /// The context and the effects of one step.
@@ -35,6 +36,7 @@ pub struct GroupShard {
     /// Offsets committed in transactions that are still open.
     pub(super) transactions: OpenTransactions,
     pub(super) sweeps: Sweeps,
+    pub(super) rejoins: PersistentMap<GroupId, Rejoin>,
     pub(super) timers: Timers<TimerKey>,
     pub(super) topic_hashes: TopicHashes,
     /// The offset of the newest metadata whose topic changes this shard has processed.
@@ -64,6 +66,19 @@ pub enum Membership {
     Streams(Box<StreamsGroup>),
 }
 
+/// A group that waits for the members that an undelete has [fenced](super::fencing). This is not stored.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Rejoin {
+    pub(super) topics: BTreeSet<TopicId>,
+    pub(super) member_count: usize,
+    pub(super) waited_ms: i64,
+    /// The members that [keep their positions](super::Caller::keeps_positions), and whether each has had its empty
+    /// assignment.
+    pub(super) resets: BTreeMap<MemberId, bool>,
+    /// Whether a member has an empty assignment instead of its own.
+    pub(super) needs_rebalance: bool,
+}
+
 impl GroupShard {
     pub fn new(config: Arc<GroupConfig>) -> Self {
         Self {
@@ -71,6 +86,7 @@ impl GroupShard {
             groups: PersistentMap::new(),
             transactions: OpenTransactions::default(),
             sweeps: Sweeps::default(),
+            rejoins: PersistentMap::new(),
             timers: Timers::default(),
             topic_hashes: TopicHashes::default(),
             topics_changed_at: Offset(-1),

@@ -57,6 +57,11 @@ impl TestShard {
         self.config.as_ref().clone()
     }
 
+    /// Whether this shard allows reads of the undeleted topic.
+    pub(super) fn has_rejoined(&self, topic: TopicId) -> bool {
+        self.shard.has_rejoined(&self.image, topic, self.image.undeletion(topic).unwrap().at)
+    }
+
     pub(super) fn wall(&self) -> Timestamp {
         self.now.plus_millis(WALL_MINUS_NOW)
     }

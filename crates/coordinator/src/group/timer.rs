@@ -1,7 +1,5 @@
 //! The timers of a group shard.
 
-use klamm_types::TopicId;
-
 use super::{GroupId, MemberId};
 use crate::RequestId;
 
@@ -11,8 +9,8 @@ pub(super) enum TimerKey {
     OffsetExpiry,
     /// Continues to delete the offsets of deleted topics.
     TopicDeletion,
-    /// Gives a group the offset 0 in a topic that has taken the name of a deleted one.
-    NewTopic(GroupId, TopicId),
+    /// Checks whether the members that an undelete has fenced are back.
+    Rejoin(GroupId),
     /// Moves the offsets of a group whose topics were deleted or have come back.
     OffsetMoves(GroupId),
     /// Continues to delete a group for a DeleteGroups request.

@@ -120,7 +120,7 @@ impl AccessCheck {
         if !name.is_empty() {
             return self.topic(operation, name);
         }
-        let known = self.image.topics.topic(TopicId::from(id));
+        let known = self.image.topics.topic(self.image.stored_id(TopicId::from(id)));
         known.is_none_or(|known| self.topic(operation, known.name.as_str()))
     }
 

@@ -4,11 +4,13 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use klamm_broker::Clock;
 use klamm_protocol::ApiKey;
+use klamm_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::authorization::access_check::AccessCheck;
-use crate::dispatch::known_positions::KnownPositions;
+use crate::dispatch::quirks::Quirk;
 use crate::login::session::Session;
 use crate::quotas::request_quota::RequestQuota;
 use crate::scheduling::client::{Client, Contention};
@@ -48,13 +50,8 @@ impl ClientSoftware {
         self.0.get().map(|[_, version]| &**version)
     }
 
-    pub(crate) fn is_java(&self) -> bool {
-        self.name() == Some("apache-kafka-java")
-    }
-
-    /// Whether this is librdkafka, or a client that is built on it.
-    pub(crate) fn is_librdkafka(&self) -> bool {
-        self.name().is_some_and(|name| name.contains("rdkafka") || name.starts_with("confluent-kafka-"))
+    pub(crate) fn has(&self, quirk: Quirk) -> bool {
+        quirk.applies_to(self.name(), self.version())
     }
 }
 
@@ -99,7 +96,7 @@ pub(crate) struct Peer {
     pub(crate) connection: ConnectionId,
     pub(crate) end: ConnectionEnd,
     pub(crate) software: ClientSoftware,
-    pub(crate) positions: KnownPositions,
+    pub(crate) connected_at: Timestamp,
     pub(crate) address: SocketAddr,
     /// The name of the listener that the client connected to.
     pub(crate) listener: Arc<str>,
@@ -112,7 +109,7 @@ pub struct RequestContext {
     pub connection: ConnectionId,
     pub(crate) connection_end: ConnectionEnd,
     pub software: ClientSoftware,
-    pub(crate) positions: KnownPositions,
+    pub(crate) connected_at: Timestamp,
     /// The client's address.
     pub peer: SocketAddr,
     /// The name of the listener that the client connected to. Responses contain the endpoints of this listener.
@@ -131,10 +128,18 @@ pub struct RequestContext {
     pub(crate) quota: Option<Arc<RequestQuota>>,
     pub(crate) client: Arc<Client>,
     pub(crate) contention: Contention,
+    /// Set if a Produce request was too large, and only the headers of its batches were kept: the largest batch that
+    /// would have fitted.
+    pub(crate) oversized: Option<usize>,
     pub memory: RequestMemory,
 }
 
 impl RequestContext {
+    /// Whether the connection was already open at this time, which has passed. Its client may have older metadata.
+    pub(crate) fn was_connected_at(&self, time: Timestamp) -> bool {
+        self.connected_at < time && time <= Clock::start().wall()
+    }
+
     /// How many bytes of records a fetch may return, by its quota and by the load of the broker.
     pub(crate) fn fetch_bytes_max(&self) -> usize {
         let within_quota = self.quota.as_ref().map_or(usize::MAX, |quota| quota.fetch_bytes_max());
@@ -153,18 +158,18 @@ pub struct RequestMemory(Arc<Mutex<Option<Held>>>);
 #[derive(Debug)]
 struct Held {
     frame: Option<Permit>,
-    decoded: Permit,
+    decoded: Option<Permit>,
 }
 
 impl RequestMemory {
     pub(crate) fn new(frame: Option<Permit>, decoded: Permit) -> Self {
-        Self(Arc::new(Mutex::new(Some(Held { frame, decoded }))))
+        Self(Arc::new(Mutex::new(Some(Held { frame, decoded: Some(decoded) }))))
     }
 
     /// Returns the memory of the decoded request, which must be dropped. The result is the size of what stays held.
     pub(crate) fn keep_only_frame(&self) -> u64 {
         let Some(mut held) = self.0.lock().take() else { return 0 };
-        held.decoded.shrink_to(0);
+        drop(held.decoded.take());
         let bytes = held.frame.as_ref().map_or(0, Permit::bytes);
         *self.0.lock() = Some(held);
         bytes

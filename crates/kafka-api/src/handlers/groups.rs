@@ -40,7 +40,7 @@ pub(crate) fn add_group_apis(
     share::add_share_group_apis(table, cluster, groups)
         .handler(JoinGroupHandler::new(cluster.clone(), groups.clone()))
         .handler(SyncGroupHandler::new(groups.clone()))
-        .handler(HeartbeatHandler::new(cluster.clone(), groups.clone()))
+        .handler(HeartbeatHandler::new(groups.clone()))
         .handler(LeaveGroupHandler::new(groups.clone()))
         .handler(OffsetCommitHandler::new(cluster.clone(), groups.clone()))
         .handler(OffsetFetchHandler::new(cluster.clone(), groups.clone()))

@@ -267,7 +267,7 @@ impl Acceptor {
             connection: self.server.next_connection(),
             end: ConnectionEnd::default(),
             software: ClientSoftware::default(),
-            positions: Default::default(),
+            connected_at: klamm_broker::Clock::start().wall(),
             address,
             listener: self.name.clone(),
             session: Arc::default(),

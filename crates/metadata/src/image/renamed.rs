@@ -1,32 +1,85 @@
-//! Says which topics have come back from the trash under another name. Clients may know their ids by the old one.
+//! The ids that clients see for topics that an undelete has renamed (`topic-id-keeps-its-name`).
 //!
-//! Each has a setting of [`ConfigResource::Planner`], which nodes of earlier releases store without reading it.
+//! Logs, objects and coordinators use a topic's *stored id*, which never changes. Clients use its *public id*, which
+//! changes with its name, so to them a rename is a deletion and a creation. The two are equal for all other topics.
+//!
+//! The public id is the value of [`ClusterStateKey::Renamed`]. Release 0.5.0 only checks whether that key exists.
 
-use klamm_types::TopicId;
+use std::sync::Arc;
 
-use crate::{ClusterStateKey, ConfigResource, MetadataImage, MetadataRecord};
+use klamm_types::{Release, TopicId, TopicName};
+
+use crate::{BrokerRegistration, ClusterStateKey, ConfigResource, MetadataImage, MetadataRecord, TopicImage};
+
+/// The value for a topic that was renamed without getting a new id.
+const SAME_ID: &str = "true";
 
 impl MetadataImage {
-    /// Whether the topic has had another name.
-    pub fn is_renamed(&self, topic: TopicId) -> bool {
-        // Most clusters have no such topic, and then no key is built.
-        self.renamed_topics().next().is_some()
-            && self.configs.value(&ConfigResource::Planner, &ClusterStateKey::Renamed.with(topic)).is_some()
+    /// The id by which clients know the topic with this stored id.
+    pub fn public_id(&self, stored: TopicId) -> TopicId {
+        self.assigned_public_id(stored).unwrap_or(stored)
     }
 
-    /// Whether a topic that has had another name exists outside the trash.
-    pub fn has_renamed_topic(&self) -> bool {
-        self.renamed_topics().any(|id| self.topics.topic(id).is_some())
+    /// The stored id of the topic that has or once had this public id. An unknown id is returned unchanged.
+    pub fn stored_id(&self, public: TopicId) -> TopicId {
+        if self.live_or_trashed_topic(public).is_some() {
+            return public;
+        }
+        self.renamed_topics().find(|stored| stored.is_same_topic(public)).unwrap_or(public)
     }
 
-    /// The records that note that `topic` has got another name, and forget the topics that are erased.
-    pub fn records_of_renaming(&self, topic: TopicId) -> Vec<MetadataRecord> {
+    /// The topic that a client means by this id. The id that a topic had under another name is unknown.
+    pub fn topic_by_public_id(&self, public: TopicId) -> Option<&Arc<TopicImage>> {
+        let topic = self.topics.topic(public).or_else(|| self.topics.topic(self.stored_id(public)));
+        topic.filter(|topic| self.public_id(topic.id) == public)
+    }
+
+    /// Whether clients have seen the topic's id under another name, because a node or a tool of 0.5.0 was involved.
+    pub fn is_renamed_with_same_id(&self, stored: TopicId) -> bool {
+        self.renaming(stored).is_some() && self.assigned_public_id(stored).is_none()
+    }
+
+    /// The records that note the new name of `topic`, and forget the topics that are erased.
+    pub fn records_of_renaming(
+        &self,
+        topic: &TopicImage,
+        name: &TopicName,
+        keeps_public_id: bool,
+    ) -> Vec<MetadataRecord> {
+        let public = match self.supports_public_ids() && !keeps_public_id {
+            true => Some(self.public_id(topic.id).renamed(topic.name.as_str(), name.as_str())),
+            false => self.assigned_public_id(topic.id),
+        };
+        let value = public.map_or_else(|| SAME_ID.to_owned(), |id| id.to_string());
         let record = |topic: TopicId, value| ClusterStateKey::Renamed.record(topic, value);
         let erased = self.renamed_topics().filter(|id| self.live_or_trashed_topic(*id).is_none());
-        erased.map(|id| record(id, None)).chain([record(topic, Some("true".to_owned()))]).collect()
+        erased.map(|id| record(id, None)).chain([record(topic.id, Some(value))]).collect()
+    }
+
+    fn assigned_public_id(&self, stored: TopicId) -> Option<TopicId> {
+        self.renaming(stored)?.parse().ok().filter(|_| self.supports_public_ids())
+    }
+
+    /// All brokers must show the same id, and older ones show the stored id.
+    fn supports_public_ids(&self) -> bool {
+        !self.cluster.brokers().any(|broker| broker.predates_0_6())
+    }
+
+    fn renaming(&self, stored: TopicId) -> Option<&str> {
+        // Most clusters have no such topic, and then no key is built.
+        self.configs.state_names(ClusterStateKey::Renamed).next()?;
+        self.configs.value(&ConfigResource::Planner, &ClusterStateKey::Renamed.with(stored))
     }
 
     fn renamed_topics(&self) -> impl Iterator<Item = TopicId> {
         self.configs.state_names(ClusterStateKey::Renamed).filter_map(|name| name.parse().ok())
+    }
+}
+
+impl BrokerRegistration {
+    /// Whether the broker runs 0.5.0 or older, which has no public ids and does not pause reads after an undelete.
+    pub fn predates_0_6(&self) -> bool {
+        let release = Release::from_features(self.features.iter().map(|feature| feature.name.as_str()));
+        release.is_some_and(|release| release < Release::V0_6)
     }
 }

@@ -19,6 +19,14 @@ pub struct Undeletion {
 }
 
 impl Undeletion {
+    /// How long reads wait at most for the topic's groups to rejoin. This is the clients' default session timeout.
+    pub const READ_PAUSE_MS_MAX: i64 = 45_000;
+
+    /// Whether reads may still have to wait at `wall`, on a clock that may be behind the controller's.
+    pub fn is_recent(self, wall: Timestamp) -> bool {
+        wall.0.abs_diff(self.at.0) < Self::READ_PAUSE_MS_MAX.unsigned_abs()
+    }
+
     pub(crate) fn value(self) -> String {
         let pause = self.retention_pause.map_or_else(|| "-".to_owned(), |end| end.0.to_string());
         format!("{} {} {} {pause}", self.at.0, self.name_was_reused, self.leader_epoch.0)

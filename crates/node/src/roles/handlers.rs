@@ -54,7 +54,8 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
             .map_err(|problem| NodeError::unfit("authorizer.class.name", problem))?,
     });
     let (replicas, producer_ids) = (broker.replicas().clone(), broker.producer_ids().clone());
-    let plane = DataPlane::new(derived.data, replicas, cluster.clone(), validation);
+    let plane =
+        DataPlane::new(derived.data, replicas, cluster.clone(), validation, coordinators.read_pauses.clone());
     let table = api_table(ApiDependencies {
         cluster,
         log_levels: Arc::new(LevelsOfNode(telemetry)),

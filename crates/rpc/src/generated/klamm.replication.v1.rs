@@ -107,6 +107,35 @@ pub mod coordinators_client {
                 .insert(GrpcMethod::new("klamm.replication.v1.Coordinators", "Confirm"));
             self.inner.unary(req, path, codec).await
         }
+        /// Whether the groups on the called broker have rejoined after an undelete. Brokers have it from 0.6.0 on.
+        pub async fn check_undelete(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                ::klamm_pb::replication::v1::CheckUndeleteRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<::klamm_pb::replication::v1::CheckUndeleteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/klamm.replication.v1.Coordinators/CheckUndelete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("klamm.replication.v1.Coordinators", "CheckUndelete"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -131,6 +160,14 @@ pub mod coordinators_server {
             >,
         ) -> std::result::Result<
             tonic::Response<::klamm_pb::replication::v1::ConfirmCoordinatorResponse>,
+            tonic::Status,
+        >;
+        /// Whether the groups on the called broker have rejoined after an undelete. Brokers have it from 0.6.0 on.
+        async fn check_undelete(
+            &self,
+            request: tonic::Request<::klamm_pb::replication::v1::CheckUndeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::klamm_pb::replication::v1::CheckUndeleteResponse>,
             tonic::Status,
         >;
     }
@@ -243,6 +280,54 @@ pub mod coordinators_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ConfirmSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/klamm.replication.v1.Coordinators/CheckUndelete" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckUndeleteSvc<T: Coordinators>(pub Arc<T>);
+                    impl<
+                        T: Coordinators,
+                    > tonic::server::UnaryService<
+                        ::klamm_pb::replication::v1::CheckUndeleteRequest,
+                    > for CheckUndeleteSvc<T> {
+                        type Response = ::klamm_pb::replication::v1::CheckUndeleteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                ::klamm_pb::replication::v1::CheckUndeleteRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Coordinators>::check_undelete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckUndeleteSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -209,7 +209,7 @@ impl Applications {
     }
 
     /// All producers must go on. Each acknowledged record must be stored once, and be processed by every
-    /// consumer, which never commits it twice.
+    /// consumer, which never gets it again after its commit.
     pub(super) async fn verify(&mut self, cluster: &Cluster) {
         self.write(cluster).await;
         let mut owed = self.reports().acknowledged();
@@ -226,7 +226,7 @@ impl Applications {
         .await;
         self.process().await;
         let repeats = self.reports.check(&CONSUMERS, |role| none("has repeated", &role.repeated));
-        repeats.unwrap_or_else(|problems| panic!("records were committed twice:{problems}"));
+        repeats.unwrap_or_else(|problems| panic!("committed records were delivered again:{problems}"));
     }
 }
 

@@ -28,8 +28,7 @@ pub(super) struct Role {
     pub(super) acknowledged: BTreeMap<String, String>,
     pub(super) processed: BTreeSet<String>,
     committed: BTreeSet<String>,
-    /// The values that it has committed twice. Processing one again is no fault: when a name changes hands, a
-    /// member may fetch at its position in the other topic until it learns that it is fenced.
+    /// The values that it has got again after it had committed them.
     pub(super) repeated: BTreeSet<String>,
     /// When a producer last had nothing in flight, or a member no partition.
     pub(super) idle_at: Option<Timestamp>,
@@ -50,8 +49,10 @@ impl Reports {
                 let (value, partition) = detail.split_once(' ').unwrap();
                 role.acknowledged.insert(value.to_owned(), partition.to_owned());
             }
+            "processed" | "committed" if role.committed.contains(detail) => {
+                _ = role.repeated.insert(detail.to_owned())
+            }
             "processed" => _ = role.processed.insert(detail.to_owned()),
-            "committed" if role.committed.contains(detail) => _ = role.repeated.insert(detail.to_owned()),
             "committed" => _ = role.committed.insert(detail.to_owned()),
             "idle" => role.idle_at = Some(Timestamp(detail.parse().unwrap())),
             "failed" => role.last_error = Some(detail.to_owned()),

@@ -111,9 +111,11 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
     }
     let outcome = result.map_err(|error| refusal(name, &plan, error))?;
     let new_name = args.new_name.as_ref().unwrap_or(name);
+    let mut id = topic.id;
     if let Some(outcome) = &outcome {
         note_next_steps(&plan, outcome);
         let view = outcome.view.as_ref().map_err(|error| leaderless(new_name.as_str(), error))?;
+        id = view.topic_id.into();
         if topic.incomplete_partitions > 0 {
             say(&format!(
                 "{} of its {} partitions may lack records",
@@ -126,7 +128,7 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
     }
     let row = UndeletedRow {
         topic: new_name.as_str(),
-        topic_id: topic.id.to_string(),
+        topic_id: id.to_string(),
         deleted_as: name.as_str(),
         partitions: topic.partitions,
         incomplete_partitions: Some(topic.incomplete_partitions),
@@ -222,7 +224,7 @@ async fn not_in_trash(admin: &Admin, args: &UndeleteArgs, stdout: &mut impl Writ
     let new_name = args.new_name.as_ref().unwrap_or(name).as_str();
     let existing = undelete::find(admin, new_name).await?;
     match (existing.map(|topic| (TopicId(topic.topic_id.0), topic.partitions.len())), args.id) {
-        (Some((id, partitions)), Some(wanted)) if id == wanted => {
+        (Some((id, partitions)), Some(wanted)) if id.is_same_topic(wanted) => {
             undelete::wait_for_leaders(admin, new_name, id)
                 .await
                 .map_err(|error| leaderless(new_name, &error))?;

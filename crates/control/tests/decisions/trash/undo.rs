@@ -45,6 +45,7 @@ fn one_entry_puts_the_new_topic_aside_and_gives_the_old_one_higher_epochs() {
     let onto_itself = Undelete { aside_name: Some(name("t")), ..swap(old) };
     assert_eq!(apply(&mut cluster, &onto_itself, NOON), Err(TrashError::NameTaken { other: name("t") }));
 
+    run_release(&mut cluster, "0.6.0");
     let entries = cluster.log.len();
     apply(&mut cluster, &swap(old), NOON).unwrap();
     assert_eq!(cluster.log.len(), entries + 1);
@@ -55,7 +56,7 @@ fn one_entry_puts_the_new_topic_aside_and_gives_the_old_one_higher_epochs() {
             image.configs.value(&ConfigResource::Topic(name(topic)), MIN_INSYNC_REPLICAS),
             Some(min_isr)
         );
-        assert_eq!(image.is_renamed(id), id == new);
+        assert_eq!(image.public_id(id) == id, id == old);
         assert_eq!(image.undeletion(id).unwrap().name_was_reused, id == old);
         assert!(cluster.partition(topic, 0).leader_epoch > seen_epoch);
     }

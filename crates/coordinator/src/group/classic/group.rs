@@ -157,6 +157,11 @@ impl ClassicGroup {
         &self.members
     }
 
+    /// Whether a member has yet to join, or to get its assignment.
+    pub(in crate::group) fn is_rebalancing(&self) -> bool {
+        !matches!(self.state, State::Empty | State::Stable) || !self.members.are_synced()
+    }
+
     /// Whether all members were fenced, and none has joined again.
     pub(in crate::group) fn awaits_fenced_members(&self) -> bool {
         self.members.is_empty() && self.stored.protocol.as_deref() == Some(FENCED_PROTOCOL)

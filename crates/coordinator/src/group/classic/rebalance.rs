@@ -17,6 +17,8 @@ use crate::group::{GroupResponse, MemberId};
 const FENCED_DELAY_MS: i32 = 4_000;
 /// How long it waits if none of them joins. This is the default session timeout of Java and librdkafka.
 const FENCED_WAIT_MAX_MS: i64 = 45_000;
+/// Version 0 of a consumer's assignment, without topics and user data.
+const EMPTY_ASSIGNMENT: &[u8] = &[0; 10];
 
 impl GroupShard {
     /// Removes all members of the classic group `id`, and waits for them to join again.
@@ -34,6 +36,13 @@ impl GroupShard {
         live.protocol = Some(FENCED_PROTOCOL.into());
         group.store();
         group.await_fenced_members();
+    }
+
+    pub(in crate::group) fn rebalance_stable_group(&mut self, step: &mut Step<'_>, id: &str) {
+        if let Some(mut group) = self.classic_step(step, id).filter(|one| one.group().state == State::Stable)
+        {
+            group.rebalance();
+        }
     }
 }
 
@@ -223,7 +232,14 @@ impl ClassicStep<'_, '_> {
         let Some(sync) = deferred else { return };
         match outcome {
             Ok(()) => {
-                let response = self.group().assignment_of(member);
+                let mut response = self.group().assignment_of(member);
+                if let Some(rejoin) = self.shard.rejoins.get_mut(&self.id)
+                    && let Some(is_reset @ false) = rejoin.resets.get_mut(member)
+                {
+                    *is_reset = true;
+                    rejoin.needs_rebalance = true;
+                    response.assignment = EMPTY_ASSIGNMENT.into();
+                }
                 self.step.respond(sync.id, GroupResponse::Sync(response));
             }
             Err(error) => self.reject_sync(sync, error),

@@ -31,7 +31,7 @@ impl GroupShard {
         let outcome = match self.classic_step(step, &request.group_id) {
             _ if request.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
             _ if lacks_protocol(caller, &request) => Err(ErrorCode::InconsistentGroupProtocol),
-            Some(mut group) => group.sync(deferred, request),
+            Some(mut group) => group.sync(deferred, caller, request),
             None => Err(ErrorCode::UnknownMemberId),
         };
         if let Err(error) = outcome {
@@ -61,13 +61,24 @@ impl ClassicGroup {
 }
 
 impl ClassicStep<'_, '_> {
-    fn sync(&mut self, deferred: DeferredRequest, request: SyncGroupRequest) -> Result<(), ErrorCode> {
+    fn sync(
+        &mut self,
+        deferred: DeferredRequest,
+        caller: &Caller,
+        request: SyncGroupRequest,
+    ) -> Result<(), ErrorCode> {
         self.group().check_sync(&request)?;
         let state = self.group().state;
         if matches!(state, State::Empty | State::PreparingRebalance { .. }) {
             return Err(ErrorCode::RebalanceInProgress);
         }
         let member = MemberId::from(request.member_id.as_str());
+        if caller.keeps_positions
+            && self.group().has_consumers()
+            && let Some(rejoin) = self.shard.rejoins.get_mut(&self.id)
+        {
+            rejoin.resets.entry(member.clone()).or_default();
+        }
         let earlier = self.group_mut().members.change(&member, |member| {
             member.is_synced = true;
             member.sync.replace(deferred)

@@ -79,7 +79,7 @@ fn describe_partitions(
     let describe = |(id, mut partitions): (TopicId, Vec<i32>)| {
         partitions.sort_unstable();
         let topic_name = image.topics.topic(id)?.name.to_string();
-        Some(TopicPartitions { topic_id: id.into(), topic_name, partitions })
+        Some(TopicPartitions { topic_id: image.public_id(id).into(), topic_name, partitions })
     };
     Assignment { topic_partitions: topics.into_iter().filter_map(describe).collect() }
 }

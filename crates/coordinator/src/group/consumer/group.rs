@@ -70,11 +70,6 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether a member owns a partition of `topic`, or is revoking one.
-    pub(in crate::group) fn has_assigned(&self, topic: TopicId) -> bool {
-        self.owners.iter_from(&(topic, PartitionId(0))).next().is_some_and(|((id, _), _)| *id == topic)
-    }
-
     pub(in crate::group) fn subscribes_to(&self, topic: &TopicName) -> bool {
         let name = topic.as_str();
         let by_regex = |resolved: &Arc<ResolvedRegexValue>| {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -86,7 +87,8 @@ impl ConsumerStep<'_, '_> {
             }
             None => return Err(not_found(self.id)),
         };
-        let owned = owned_partitions(request);
+        let image = &self.step.context.image;
+        let owned = owned_partitions(image, request);
         let entry =
             group.admit(self.step.context, request, owned.as_ref(), self.shard.config.consumer_size_max)?;
         let old = group.members.get(entry.replaces.as_ref().unwrap_or(&entry.member));
@@ -110,13 +112,15 @@ impl ConsumerStep<'_, '_> {
         let is_full = request.rebalance_timeout_ms != -1
             && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
             && request.topic_partitions.is_some();
-        let is_due = joins || is_full || reconciled.changed();
+        let has_new_id = request.member_epoch != reconciled.after.epoch
+            && reconciled.after.assigned.keys().any(|(topic, _)| image.public_id(*topic) != *topic);
+        let is_due = joins || is_full || reconciled.changed() || has_new_id;
         let is_confirmed = owned.is_some_and(|owned| owned.iter().eq(reconciled.after.assigned.keys()));
         if is_confirmed {
             self.cancel_timer(ConsumerTimer::Confirmation(Arc::clone(&entry.member)));
         }
         let is_missed = !is_confirmed && self.expects_confirmation(&entry.member, is_due);
-        let assignment = (is_due || is_missed).then(|| assignment(&reconciled.after));
+        let assignment = (is_due || is_missed).then(|| assignment(image, &reconciled.after));
         Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(entry.member.to_string()),
             member_epoch: reconciled.after.epoch,
@@ -410,16 +414,16 @@ fn updated_subscription(
 }
 
 /// The partitions that the client reports as owned, if it does.
-fn owned_partitions(request: &ConsumerGroupHeartbeatRequest) -> Option<Owned> {
+fn owned_partitions(image: &MetadataImage, request: &ConsumerGroupHeartbeatRequest) -> Option<Owned> {
     let topics = request.topic_partitions.as_ref()?.iter();
     let partitions = topics.flat_map(|topic| {
-        let id = TopicId::from(topic.topic_id);
+        let id = image.stored_id(TopicId::from(topic.topic_id));
         topic.partitions.iter().map(move |partition| (id, PartitionId(*partition)))
     });
     Some(partitions.collect())
 }
 
-fn assignment(current: &CurrentAssignmentValue) -> Assignment {
+fn assignment(image: &MetadataImage, current: &CurrentAssignmentValue) -> Assignment {
     let mut topic_partitions: Vec<TopicPartitions> = Vec::new();
     for (topic, partition) in current.assigned.keys() {
         match topic_partitions.last_mut().filter(|last| last.topic_id == (*topic).into()) {
@@ -427,6 +431,9 @@ fn assignment(current: &CurrentAssignmentValue) -> Assignment {
             None => topic_partitions
                 .push(TopicPartitions { topic_id: (*topic).into(), partitions: vec![partition.0] }),
         }
+    }
+    for topic in &mut topic_partitions {
+        topic.topic_id = image.public_id(topic.topic_id.into()).into();
     }
     Assignment { topic_partitions }
 }

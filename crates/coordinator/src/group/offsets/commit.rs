@@ -14,12 +14,12 @@ use klamm_protocol::messages::{
 };
 use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
-use super::placement::Place;
+use super::placement::{Place, suspended_name};
 use super::step::OffsetStep;
 use crate::RequestId;
 use crate::group::caller::Committer;
 use crate::group::shard::{Membership, Step};
-use crate::group::{Caller, CommittedOffset, GroupId, GroupRecord, GroupResponse};
+use crate::group::{Caller, CommittedOffset, GroupId, GroupResponse};
 
 /// One partition of an OffsetCommit or TxnOffsetCommit.
 struct Offered<'a> {
@@ -149,15 +149,45 @@ impl OffsetStep<'_, '_> {
             };
             return vec![error; offered.len()];
         }
+        if committer.epoch < 0 && offered.iter().any(|one| self.rewinds_restored(group, committer, one)) {
+            // Outside a transaction, UNKNOWN_MEMBER_ID would make librdkafka give up its other topics too.
+            let error = if committer.transactional {
+                ErrorCode::UnknownMemberId
+            } else {
+                ErrorCode::RebalanceInProgress
+            };
+            return vec![error; offered.len()];
+        }
+        let before =
+            self.shard.group(group).map(|group| &group.offsets).filter(|all| all.has_suspended()).cloned();
         let errors = offered.iter().map(|partition| {
-            let topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            let topic = partition.topic.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let value = self.committed_offset(partition)?;
-            let group = Arc::clone(&id);
             let partition = PartitionId(partition.partition);
-            self.write(GroupRecord::Offset { group, topic, partition, value: Some(value) });
+            // Otherwise an undelete would deliver these records again.
+            if let Some(topic_id) =
+                before.as_ref().and_then(|all| all.deleted_origin(self.step.context, partition, &value))
+            {
+                let value = CommittedOffset { topic_id, ..value.clone() };
+                self.write_offset(&id, &suspended_name(topic_id), partition, Some(value));
+            }
+            self.write_offset(&id, topic, partition, Some(value));
             Ok(())
         });
         errors.map(|outcome: Result<(), ErrorCode>| outcome.err().unwrap_or_default()).collect()
+    }
+
+    /// Whether a consumer would lower an offset that a swap has restored. No fence reaches it if it assigns its
+    /// partitions manually. An administrator's reset has no leader epoch, and is in no transaction.
+    fn rewinds_restored(&self, group: &str, committer: &Committer<'_>, offered: &Offered<'_>) -> bool {
+        let stored = self.shard.group(group).zip(offered.topic.as_ref());
+        let stored = stored.and_then(|(group, name)| group.offsets.get(name, PartitionId(offered.partition)));
+        let Some(stored) = stored.filter(|stored| offered.offset < stored.value.offset.0) else {
+            return false;
+        };
+        let swap = self.step.context.image.undeletion(offered.topic_id).filter(|one| one.name_was_reused);
+        (committer.transactional || offered.leader_epoch >= 0)
+            && swap.is_some_and(|swap| swap.at == stored.value.commit_time)
     }
 
     fn awaits_move(&self, group: &str, offered: &[Offered<'_>]) -> bool {

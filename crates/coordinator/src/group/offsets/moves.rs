@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_metadata::{MetadataImage, TopicImage};
-use klamm_types::{Offset, PartitionId, TopicId, TopicName};
+use klamm_metadata::MetadataImage;
+use klamm_types::{PartitionId, TopicId, TopicName};
 
 use super::deletion::Subscriptions;
 use super::placement::{Misplaced, is_suspended, suspended_name};
 use super::step::OffsetStep;
 use super::store::GroupOffsets;
 use crate::TopicChanges;
-use crate::group::shard::{Group, Membership};
+use crate::group::shard::Group;
 use crate::group::timer::TimerKey;
 use crate::group::{CommittedOffset, GroupId, GroupRecord};
 
@@ -57,48 +57,6 @@ impl OffsetStep<'_, '_> {
         }
     }
 
-    /// Schedules the offset 0 for the group in all partitions of `new`, if it has read the deleted topic `old` of that
-    /// name and may still want it. Returns whether it also subscribes to it. A reset to the end would skip the
-    /// records that arrive before the members get the new partitions.
-    pub(in crate::group) fn maybe_begin_at_zero(
-        &mut self,
-        id: &GroupId,
-        old: &TopicImage,
-        new: &TopicImage,
-    ) -> bool {
-        let Some(group) = self.shard.group(id) else { return false };
-        if !group.offsets.has_topic(old.id) || group.offsets.has_topic(new.id) {
-            return false;
-        }
-        let subscribes = Subscriptions::of(group).will_contain(&new.name);
-        if subscribes || may_wait_for_name(group, old.id) {
-            self.shard.timers.set(TimerKey::NewTopic(Arc::clone(id), new.id), self.step.context.now);
-        }
-        subscribes
-    }
-
-    pub(in crate::group) fn begin_at_zero(&mut self, id: &GroupId, topic: TopicId) {
-        let context = self.step.context;
-        let Some(new) = context.image.topics.topic(topic) else { return };
-        if self.shard.group(id).is_none_or(|group| group.offsets.has_topic(topic)) {
-            return;
-        }
-        let value = CommittedOffset {
-            offset: Offset::ZERO,
-            leader_epoch: None,
-            metadata: Arc::default(),
-            commit_time: self.step.context.wall,
-            expire_time: None,
-            topic_id: new.id,
-        };
-        // The offsets of the deleted topic may still be under the name, so these wait for a move.
-        let name = suspended_name(new.id);
-        for (partition, _) in new.partitions() {
-            self.write_offset(id, &name, partition, Some(value.clone()));
-        }
-        self.schedule_moves(id, 0);
-    }
-
     /// Returns whether the group has misplaced offsets.
     pub(in crate::group) fn maybe_schedule_moves(&mut self, id: &GroupId) -> bool {
         let is_needed = self.offsets(id).misplaced(&self.step.context.image).next().is_some();
@@ -111,22 +69,6 @@ impl OffsetStep<'_, '_> {
     pub(super) fn schedule_moves(&mut self, id: &GroupId, after_ms: i64) {
         let at = self.step.context.now.plus_millis(after_ms);
         self.shard.timers.set(TimerKey::OffsetMoves(Arc::clone(id)), at);
-    }
-
-    /// Whether the members of the group have to be fenced before its offsets move. They subscribe to a topic
-    /// that has come back, and may have a position from another topic of that name, or from a reset.
-    pub(in crate::group) fn has_stale_members(&self, id: &GroupId) -> bool {
-        let Some(group) = self.shard.group(id) else { return false };
-        let image = &self.step.context.image;
-        let has_come_back = |name: &TopicName| {
-            image.topics.topic_by_name(name).is_some_and(|topic| image.undeletion(topic.id).is_some())
-        };
-        let mut names = BTreeSet::new();
-        for from in group.offsets.movable(image) {
-            names.extend([from.name.clone(), from.place.name]);
-        }
-        let subscriptions = Subscriptions::of(group);
-        names.iter().any(|name| has_come_back(name) && subscriptions.will_contain(name))
     }
 
     /// Moves as many offsets of the group as fit into this step, and schedules the rest.
@@ -150,7 +92,7 @@ impl OffsetStep<'_, '_> {
                     self.write_offset(id, &suspended_name(value.topic_id), from.partition, Some(value));
                 } else if at_place.is_none_or(|offset| offset.value.topic_id != value.topic_id) {
                     // The offset's retention begins again.
-                    value.commit_time = from.place.commit_time(context.wall);
+                    value.commit_time = from.place.undeleted_at.unwrap_or(context.wall);
                     self.write_offset(id, &from.place.name, from.partition, Some(value));
                 }
                 self.write_offset(id, from.name, from.partition, None);
@@ -166,7 +108,7 @@ impl OffsetStep<'_, '_> {
         self.shard.group(id).map(|group| group.offsets.clone()).unwrap_or_default()
     }
 
-    fn write_offset(
+    pub(super) fn write_offset(
         &mut self,
         id: &GroupId,
         topic: &TopicName,
@@ -177,20 +119,31 @@ impl OffsetStep<'_, '_> {
     }
 }
 
-/// Whether this is a classic group that has run since its offsets in `deleted` were suspended. Its subscription
-/// may not show the name: librdkafka joins only with topics that exist, and not at all without one
-/// (`rd_kafka_cgrp_join`), and fenced members may not be back yet.
-fn may_wait_for_name(group: &Group, deleted: TopicId) -> bool {
-    let Membership::Classic(classic) = &group.membership else { return false };
-    let Some(empty_since) = classic.empty_since() else { return !group.membership.is_empty() };
-    let suspended = group.offsets.committed.get(&suspended_name(deleted));
-    suspended.is_some_and(|offsets| offsets.iter().any(|(_, offset)| offset.value.commit_time < empty_since))
+impl Group {
+    /// The undeleted topics to which the group subscribes, and whose names these offsets leave or take. Members may
+    /// have a position from another topic of that name, or from a reset.
+    pub(in crate::group) fn stale_topics<'a>(
+        &self,
+        image: &MetadataImage,
+        offsets: impl Iterator<Item = Misplaced<'a>>,
+    ) -> BTreeSet<TopicId> {
+        let names: BTreeSet<_> = offsets.flat_map(|from| [from.name.clone(), from.place.name]).collect();
+        let topics = names.iter().filter_map(|name| image.topics.topic_by_name(name));
+        let undeleted = topics.filter(|topic| image.undeletion(topic.id).is_some());
+        undeleted
+            .filter(|topic| Subscriptions::of(self).will_contain(&topic.name))
+            .map(|topic| topic.id)
+            .collect()
+    }
 }
 
 impl GroupOffsets {
     /// The misplaced offsets that can make their next move. The others wait for a transaction, because a
     /// record with the key of a pending offset would cancel that offset.
-    fn movable<'a>(&'a self, image: &'a MetadataImage) -> impl Iterator<Item = Misplaced<'a>> {
+    pub(in crate::group) fn movable<'a>(
+        &'a self,
+        image: &'a MetadataImage,
+    ) -> impl Iterator<Item = Misplaced<'a>> {
         let key = |from: &Misplaced<'_>| (from.offset.value.topic_id, from.partition);
         let pending = self.misplaced(image).filter(|from| self.is_pending(from.name, from.partition));
         let waiting: BTreeSet<(TopicId, PartitionId)> = pending.map(|from| key(&from)).collect();

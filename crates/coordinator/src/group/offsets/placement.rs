@@ -10,6 +10,8 @@ use klamm_metadata::MetadataImage;
 use klamm_types::{PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
 use super::store::{GroupOffsets, StoredOffset};
+use crate::Context;
+use crate::group::CommittedOffset;
 
 pub(in crate::group) const SUSPENDED_PREFIX: &str = "__deleted.";
 
@@ -28,7 +30,7 @@ pub(super) fn is_suspended(name: &TopicName, offset: &StoredOffset) -> bool {
 pub(super) struct Place {
     pub(super) name: TopicName,
     /// When the topic last came back. An older offset shows that its group has not yet been fenced for that.
-    undeleted_at: Option<Timestamp>,
+    pub(super) undeleted_at: Option<Timestamp>,
 }
 
 impl Place {
@@ -58,7 +60,7 @@ impl Place {
 }
 
 /// An offset that has to be moved.
-pub(super) struct Misplaced<'a> {
+pub(in crate::group) struct Misplaced<'a> {
     pub(super) name: &'a TopicName,
     pub(super) partition: PartitionId,
     pub(super) offset: &'a StoredOffset,
@@ -69,7 +71,10 @@ pub(super) struct Misplaced<'a> {
 
 impl GroupOffsets {
     /// The committed and the pending offsets that are not in their places.
-    pub(super) fn misplaced<'a>(&'a self, image: &'a MetadataImage) -> impl Iterator<Item = Misplaced<'a>> {
+    pub(in crate::group) fn misplaced<'a>(
+        &'a self,
+        image: &'a MetadataImage,
+    ) -> impl Iterator<Item = Misplaced<'a>> {
         let committed = self.iter().map(|(name, partition, offset)| (name, partition, offset, None));
         let pending = self.pending.iter().flat_map(|((name, partition), by_producer)| {
             by_producer.iter().map(move |(producer, offset)| (name, *partition, offset, Some(*producer)))
@@ -108,6 +113,31 @@ impl GroupOffsets {
             }
         }
         placed
+    }
+
+    /// The deleted topic in which the consumer has read up to `offset`, which it commits for a new topic of that name.
+    /// The leader epoch shows that, since the new topic begins above the deleted one's.
+    pub(super) fn deleted_origin(
+        &self,
+        context: &Context,
+        partition: PartitionId,
+        offset: &CommittedOffset,
+    ) -> Option<TopicId> {
+        let new = context.image.topics.topic(offset.topic_id)?;
+        let current = self.get(&new.name, partition).map(|current| &current.value);
+        let epoch = offset
+            .leader_epoch
+            .filter(|epoch| new.partition(partition).is_some_and(|new| *epoch < new.leader_epoch))?;
+        let old = context.deleted_namesake(new)?;
+        let suspended = &self.get(&suspended_name(old.id), partition)?.value;
+        let continues = offset.offset > suspended.offset
+            && current.is_none_or(|current| current.offset == suspended.offset);
+        let epochs = suspended.leader_epoch..=Some(old.partition(partition)?.leader_epoch);
+        (continues && epochs.contains(&Some(epoch))).then_some(old.id)
+    }
+
+    pub(super) fn has_suspended(&self) -> bool {
+        self.committed.keys().any(|name| name.as_str().starts_with(SUSPENDED_PREFIX))
     }
 
     /// Whether offsets of `topic` may be under another name than that of its `place`. This searches nothing.

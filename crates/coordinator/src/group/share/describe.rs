@@ -63,7 +63,11 @@ impl ShareGroup {
         let current = self.assignment(id);
         let topics = to_wire(&current.partitions).filter_map(|(topic_id, partitions)| {
             let topic_name = image.topics.topic(topic_id.into())?.name.to_string();
-            Some(TopicPartitions { topic_id, topic_name, partitions })
+            Some(TopicPartitions {
+                topic_id: image.public_id(topic_id.into()).into(),
+                topic_name,
+                partitions,
+            })
         });
         Member {
             member_id: id.to_owned(),

@@ -56,15 +56,22 @@ impl ShareStep<'_, '_> {
         let change = self.maybe_begin_initialization(&subscription, previous.as_deref());
         self.start_session(&member);
 
+        let image = &self.step.context.image;
+        let has_new_id = after.epoch != before.epoch
+            && after.partitions.keys().any(|topic| image.public_id(*topic) != *topic);
         // A member with the previous epoch has missed the last response.
         let is_due = request.subscribed_topic_names.is_some()
             || request.member_epoch != before.epoch
-            || after.partitions != before.partitions;
+            || after.partitions != before.partitions
+            || has_new_id;
         response.member_epoch = after.epoch;
         response.heartbeat_interval_ms = self.heartbeat_interval();
         response.assignment = is_due.then(|| {
             let topics = to_wire(&after.partitions);
-            let topics = topics.map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions });
+            let topics = topics.map(|(id, partitions)| TopicPartitions {
+                topic_id: image.public_id(id.into()).into(),
+                partitions,
+            });
             Assignment { topic_partitions: topics.collect() }
         });
         ShareResponse::Heartbeat(response, change)

@@ -115,10 +115,6 @@ impl StreamsGroup {
         }
     }
 
-    pub(in crate::group) fn has_assigned_tasks(&self) -> bool {
-        !self.holders.is_empty()
-    }
-
     pub(in crate::group) fn subscribes_to(&self, topic: &TopicName) -> bool {
         !self.is_empty() && self.topology.as_ref().is_some_and(|known| known.reader(topic.as_str()).is_some())
     }

@@ -3,13 +3,9 @@
 use std::sync::Arc;
 
 use klamm_metadata::{FeatureRange, shown_level};
-use klamm_protocol::ApiKey;
 
-use crate::dispatch::context::ClientSoftware;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::api_versions::{FeatureSource, Features, FinalizedFeature, SupportedFeature};
-use crate::handlers::records::{fetch, produce};
-use crate::handlers::transactions::txn_offset_commit::IDS_SINCE;
 
 /// A feature of Kafka that is always at level 1 here. It has no record, and brokers do not register it.
 pub(super) struct FixedFeature {
@@ -72,18 +68,6 @@ impl FeatureSource for ClusterFeatures {
 
     fn is_node(&self, cluster_id: &str, node_id: i32) -> bool {
         *cluster_id == *self.cluster.cluster_id && node_id == self.cluster.broker.0
-    }
-
-    /// A producer may know the id of a renamed topic by its old name, so it must send names. So must a consumer
-    /// on librdkafka, which cannot have two names for one id.
-    fn version_limits(&self, client: &ClientSoftware) -> &'static [(ApiKey, i16)] {
-        const PRODUCE: (ApiKey, i16) = (ApiKey::Produce, produce::BY_ID_SINCE - 1);
-        const COMMIT: (ApiKey, i16) = (ApiKey::TxnOffsetCommit, IDS_SINCE - 1);
-        const FETCH: (ApiKey, i16) = (ApiKey::Fetch, fetch::BY_ID_SINCE - 1);
-        if !self.cluster.metadata.image().has_renamed_topic() {
-            return &[];
-        }
-        if client.is_librdkafka() { &[PRODUCE, COMMIT, FETCH] } else { &[PRODUCE, COMMIT] }
     }
 }
 

@@ -21,6 +21,7 @@ use klamm_protocol::{ErrorCode, PrivateResource};
 use klamm_types::TopicName;
 
 use crate::client_metrics::subscriptions;
+use crate::dispatch::context::ClientSoftware;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::configs::log_levels::LogLevels;
@@ -100,6 +101,7 @@ impl ConfigChanges {
         &self,
         changes: Vec<ResourceChange>,
         validate_only: bool,
+        software: &ClientSoftware,
     ) -> Vec<ChangeOutcome> {
         let mut times = BTreeMap::<_, usize>::new();
         for change in &changes {
@@ -116,7 +118,7 @@ impl ConfigChanges {
                 continue;
             }
             if kind == PrivateResource::Trash.code() && !change.replace_all && times == 1 {
-                outcomes.push((kind, name, self.change_trash(&change, validate_only).await));
+                outcomes.push((kind, name, self.change_trash(&change, validate_only, software).await));
                 continue;
             }
             if kind == PrivateResource::StrayLogs.code() && times == 1 {
@@ -187,7 +189,7 @@ impl ConfigChanges {
         }
         if change.kind == PrivateResource::RegistryFacts.code() && !change.replace_all {
             let wanted = change.operations.into_iter().map(operation).collect::<Result<Vec<_>, _>>()?;
-            return registry_facts::change(&change.name, &wanted).map(Some);
+            return registry_facts::change(&self.cluster.metadata.image(), &change.name, &wanted).map(Some);
         }
         let Some(kind) = ResourceKind::from_code(change.kind) else {
             return invalid(format!("Unknown resource type {}.", change.kind));
@@ -228,10 +230,16 @@ impl ConfigChanges {
         }))
     }
 
-    async fn change_trash(&self, change: &ResourceChange, validate_only: bool) -> Result<(), ApiError> {
+    async fn change_trash(
+        &self,
+        change: &ResourceChange,
+        validate_only: bool,
+        software: &ClientSoftware,
+    ) -> Result<(), ApiError> {
         let entries = change.operations.iter();
         let entries = entries.map(|one| (one.key.as_str(), one.value.as_deref().filter(|_| one.kind == SET)));
-        let decoded = trash::decode(&change.name, entries, validate_only)?;
+        let decoded =
+            trash::decode(&self.cluster.metadata.image(), &change.name, entries, validate_only, software)?;
         trash::apply(&self.cluster, decoded, TIMEOUT).await
     }
 

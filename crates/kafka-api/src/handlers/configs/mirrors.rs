@@ -7,6 +7,7 @@
 use klamm_broker::partition::ReadFrom;
 use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
+use klamm_types::MirrorKey;
 
 use crate::handlers::records::data_plane::DataPlane;
 
@@ -24,7 +25,8 @@ pub(crate) fn topics(plane: &DataPlane) -> Vec<Entry> {
     let image = plane.image();
     let described = image.topics.topics().filter_map(|topic| {
         let mirror = image.mirror(&topic.name)?;
-        let value = format!("id={} state={} partitions={}", topic.id, mirror.state, topic.partition_count());
+        let id = image.public_id(topic.id);
+        let value = format!("id={id} state={} partitions={}", mirror.state, topic.partition_count());
         Some(entry(topic, value, Some(mirror.source.to_owned())))
     });
     described.collect()
@@ -53,7 +55,12 @@ pub(crate) fn lags(plane: &DataPlane) -> Vec<Entry> {
 /// The entries of the mirrors' record are named by their keys, and need a permission on the cluster.
 pub(crate) fn record(image: &MetadataImage, prefix: &str) -> Vec<Entry> {
     let described = image.mirror_entries(prefix).map(|(key, value)| Entry {
-        name: key.to_owned(),
+        name: match MirrorKey::parse(key) {
+            Some(MirrorKey::Partition(id, number)) => {
+                MirrorKey::Partition(image.public_id(id), number).to_string()
+            }
+            _ => key.to_owned(),
+        },
         value: Some(value.to_owned()),
         ..Entry::default()
     });

@@ -62,7 +62,11 @@ pub(crate) fn entries(
 }
 
 /// Translates a registry's change of `topic` to the keys under which the controller stores the facts.
-pub(crate) fn change(topic: &str, wanted: &[ConfigOperation]) -> Result<AlterResource, ApiError> {
+pub(crate) fn change(
+    image: &MetadataImage,
+    topic: &str,
+    wanted: &[ConfigOperation],
+) -> Result<AlterResource, ApiError> {
     let invalid = |reason: String| ApiError::new(ErrorCode::InvalidRequest, reason);
     TopicName::new(topic).map_err(|error| invalid(error.to_string()))?;
     if wanted.len() > CHANGES_MAX {
@@ -71,7 +75,7 @@ pub(crate) fn change(topic: &str, wanted: &[ConfigOperation]) -> Result<AlterRes
     let translate = |wanted: &ConfigOperation| {
         let value = wanted.value.as_deref().filter(|_| wanted.kind() == Kind::Set)?;
         let fact = match wanted.key.as_str() {
-            TOPIC_ID => RegistryFact::Topic { name: topic, id: value.parse().ok()? },
+            TOPIC_ID => RegistryFact::Topic { name: topic, id: image.stored_id(value.parse().ok()?) },
             context if context.starts_with('.') => {
                 RegistryFact::HighestId { topic, context, id: value.parse().ok()? }
             }
@@ -94,7 +98,9 @@ mod tests {
         let key = |topic: &str, kind: Kind, key: &str, value: &str| {
             let wanted =
                 ConfigOperation { kind: kind.into(), key: key.to_owned(), value: Some(value.to_owned()) };
-            change(topic, &[wanted]).ok().map(|mut resource| resource.operations.remove(0).key)
+            change(&MetadataImage::empty(), topic, &[wanted])
+                .ok()
+                .map(|mut resource| resource.operations.remove(0).key)
         };
         assert_eq!(key("t", Kind::Set, ".", "7").as_deref(), Some("schemas/id/t/."));
         assert_eq!(key("t", Kind::Delete, ".", "7"), None);

@@ -20,6 +20,8 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
 use klamm_types::TopicId;
 
+use crate::dispatch::context::ClientSoftware;
+use crate::dispatch::quirks::Quirk;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, submit};
 
@@ -54,7 +56,9 @@ pub(crate) fn entries_of_topic(image: &MetadataImage, resource: &str) -> Result<
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("this needs {DELETION_VERSION} 2")));
     }
     let topic = resource.split_once('/').and_then(|(name, id)| {
-        image.live_or_trashed_topic(id.parse().ok()?).filter(|topic| topic.name.as_str() == name)
+        image
+            .live_or_trashed_topic(image.stored_id(id.parse().ok()?))
+            .filter(|topic| topic.name.as_str() == name)
     });
     let unknown = || ApiError::new(ErrorCode::UnknownTopicId, "no topic has this name and id".to_owned());
     let id = topic.ok_or_else(unknown)?.id;
@@ -83,7 +87,7 @@ fn describe(image: &MetadataImage, trashed: &TrashedTopic) -> String {
     let copies = copies.collect::<Vec<_>>().join(",");
     format!(
         "id={} deleted_at={} partitions={} replicas={replicas} incomplete={} remote_bytes={remote_bytes} copies={copies}",
-        topic.id,
+        image.public_id(topic.id),
         trashed.deleted_at.map_or(-1, |at| at.0),
         topic.partition_count(),
         trashed.incomplete_partitions().count()
@@ -92,9 +96,11 @@ fn describe(image: &MetadataImage, trashed: &TrashedTopic) -> String {
 
 /// Decodes the change of the topic `name` from the names and values of its entries.
 pub(crate) fn decode<'a>(
+    image: &MetadataImage,
     name: &str,
     entries: impl Iterator<Item = (&'a str, Option<&'a str>)>,
     validate_only: bool,
+    software: &ClientSoftware,
 ) -> Result<ChangeTrash, ApiError> {
     let invalid = || {
         let reason = format!("a change of the trash has the entry {ID}, and either {UNDELETE} or {ERASE}");
@@ -103,7 +109,8 @@ pub(crate) fn decode<'a>(
     let mut id = None;
     let mut new_name = None;
     let mut erases = false;
-    let mut undelete = Undelete::default();
+    let keeps_public_id = software.has(Quirk::ExpectsSameIdAfterRename);
+    let mut undelete = Undelete { keeps_public_id, ..Undelete::default() };
     for entry in entries {
         match entry {
             (ID, Some(value)) if id.is_none() => id = Some(value.parse::<TopicId>().map_err(|_| invalid())?),
@@ -122,7 +129,7 @@ pub(crate) fn decode<'a>(
         (None, true) => Action::Erase(Erase {}),
         _ => return Err(invalid()),
     };
-    let topic_id = Bytes::copy_from_slice(&id.ok_or_else(invalid)?.0);
+    let topic_id = Bytes::copy_from_slice(&image.stored_id(id.ok_or_else(invalid)?).0);
     Ok(ChangeTrash { topic_id, name: name.to_owned(), validate_only, action: Some(action) })
 }
 

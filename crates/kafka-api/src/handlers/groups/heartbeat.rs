@@ -9,17 +9,15 @@ use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
-use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::{Asked, caller, picked};
 
 pub(crate) struct HeartbeatHandler {
-    cluster: Arc<Cluster>,
     groups: Arc<dyn Groups>,
 }
 
 impl HeartbeatHandler {
-    pub(crate) fn new(cluster: Arc<Cluster>, groups: Arc<dyn Groups>) -> Self {
-        Self { cluster, groups }
+    pub(crate) fn new(groups: Arc<dyn Groups>) -> Self {
+        Self { groups }
     }
 }
 
@@ -35,16 +33,8 @@ impl Handler for HeartbeatHandler {
     ) -> PendingResponse<HeartbeatResponse> {
         let group = request.group_id.clone();
         let asked = Asked::new(&self.groups, &group, GroupRequest::Heartbeat(caller(&context), request));
-        let positions = context.positions;
-        positions.on_heartbeat(&self.cluster.metadata.image());
         PendingResponse::later(async move {
             let response = asked.response(picked!(Heartbeat)).await;
-            if response
-                .as_ref()
-                .is_ok_and(|response| response.error_code == ErrorCode::UnknownMemberId.code())
-            {
-                positions.on_removed(&group);
-            }
             Response::Message(response.unwrap_or_else(|code| {
                 // Not an error for the member: after loading, the coordinator gives every member a full session
                 // timeout.

@@ -8,6 +8,7 @@ use klamm_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
+use crate::dispatch::quirks::Quirk;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::{Asked, caller, picked};
@@ -26,13 +27,10 @@ impl JoinGroupHandler {
     }
 
     /// Whether the member may take a name for the topic that had it before an undelete.
-    ///
-    /// Java's consumer refreshes its metadata after an error of a fetch or a lost connection, and a member without
-    /// partitions gets no such error. Neither does aiokafka, which gives no name. They would leave the partitions unread
-    /// that only the returned topic has.
     fn may_have_old_metadata(&self, context: &RequestContext) -> bool {
-        let needs_reconnect = context.software.is_java() || context.software.name().is_none();
-        needs_reconnect && context.positions.on_join(&self.cluster.metadata.image())
+        let image = self.cluster.metadata.image();
+        context.software.has(Quirk::RejoinsWithOldMetadata)
+            && image.undeletions().any(|(_, one)| one.name_was_reused && context.was_connected_at(one.at))
     }
 }
 
@@ -57,7 +55,7 @@ impl Handler for JoinGroupHandler {
         request: JoinGroupRequest,
     ) -> PendingResponse<JoinGroupResponse> {
         // The undelete has fenced the members of the topic's groups, so they have no id.
-        if self.may_have_old_metadata(&context) && request.member_id.is_empty() {
+        if request.member_id.is_empty() && self.may_have_old_metadata(&context) {
             return PendingResponse::ready(Response::CloseConnection);
         }
         let (group, member_id) = (request.group_id.clone(), request.member_id.clone());
@@ -73,14 +71,12 @@ impl Handler for JoinGroupHandler {
 #[cfg(test)]
 mod tests {
     use klamm_metadata::Undeletion;
-    use klamm_protocol::messages::HeartbeatRequest;
     use klamm_types::{LeaderEpoch, Timestamp};
 
     use super::*;
     use crate::fixtures::broker::outcome;
     use crate::fixtures::cluster::{TestCluster, context_of, topic_id};
     use crate::fixtures::groups::TestGroups;
-    use crate::handlers::groups::heartbeat::HeartbeatHandler;
 
     #[tokio::test]
     async fn java_and_aiokafka_reconnect_once_after_a_name_has_changed_hands() {
@@ -99,9 +95,6 @@ mod tests {
             };
             let old = context_of::<JoinGroupRequest>(9);
             assert!(!is_closed(&old).await && !is_closed(&old).await);
-            let reconnected = context_of::<JoinGroupRequest>(9);
-            let heartbeats = HeartbeatHandler::new(test.cluster(), TestGroups::new());
-            outcome(heartbeats.handle(reconnected.clone(), HeartbeatRequest::default())).await;
             let undeletion = Undeletion {
                 at: Timestamp(1),
                 name_was_reused,
@@ -111,8 +104,8 @@ mod tests {
             test.learn(&[undeletion.record(topic_id(1))]);
             let unfenced = JoinGroupRequest { member_id: "m".to_owned(), ..JoinGroupRequest::default() };
             assert!(matches!(outcome(handler.handle(old.clone(), unfenced)).await, Response::Message(_)));
-            assert_eq!([is_closed(&old).await, is_closed(&reconnected).await], [reconnects; 2]);
-            let new = context_of::<JoinGroupRequest>(9);
+            assert_eq!(is_closed(&old).await, reconnects);
+            let new = RequestContext { connected_at: Timestamp(2), ..context_of::<JoinGroupRequest>(9) };
             assert!(!is_closed(&new).await && !is_closed(&new).await);
         }
     }

@@ -7,6 +7,7 @@ use klamm_coordinator::group::{Caller, GroupQuery, GroupRequest, GroupResponse, 
 use klamm_protocol::ErrorCode;
 
 use crate::dispatch::context::{RequestContext, RequestMemory};
+use crate::dispatch::quirks::Quirk;
 
 /// All operations on a group, as a bit set of their numbers in Kafka's ACLs: read, delete, describe, describe
 /// configs, alter configs.
@@ -19,6 +20,7 @@ pub(crate) fn caller(context: &RequestContext) -> Caller {
         client_id: context.client_id.as_deref().unwrap_or_default().to_owned(),
         // The format in which Java prints an address.
         client_host: format!("/{}", context.peer.ip().to_canonical()),
+        keeps_positions: context.software.has(Quirk::KeepsPositionsWhenFenced),
         visible_topics: context.access.clone().map_or_else(VisibleTopics::default, |access| {
             VisibleTopics::only(move |topic| access.sees_topic(topic))
         }),

@@ -17,7 +17,6 @@ use klamm_protocol::{ErrorCode, Uuid, VersionRange};
 use klamm_types::{PartitionId, TopicId, TopicName};
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::known_positions::NamedPartition;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::{Asked, caller, is_fenced, picked};
@@ -34,30 +33,6 @@ impl OffsetCommitHandler {
     pub(crate) fn new(cluster: Arc<Cluster>, groups: Arc<dyn Groups>) -> Self {
         Self { cluster, groups }
     }
-
-    /// Refuses a member's stale positions, and fences its group.
-    fn fence(
-        &self,
-        context: &RequestContext,
-        request: OffsetCommitRequest,
-        mut outline: Outline,
-    ) -> PendingResponse<OffsetCommitResponse> {
-        let group = request.group_id;
-        let positions = context.positions.clone();
-        let topics = request.topics.iter().map(|topic| TopicId::from(topic.topic_id)).collect();
-        let fence = GroupRequest::Fence(group.as_str().into(), request.member_id.into(), topics);
-        let asked = Asked::new(&self.groups, &group, fence);
-        PendingResponse::later(async move {
-            let was_member = asked.response(picked!(HasMember)).await;
-            positions.on_removed(&group);
-            if was_member == Ok(true) {
-                positions.on_fenced(&group);
-            }
-            let code = was_member.err().unwrap_or(ErrorCode::UnknownMemberId);
-            outline.rejections().for_each(|rejection| *rejection = code);
-            Response::Message(outline.response(&HashMap::new(), code))
-        })
-    }
 }
 
 impl Handler for OffsetCommitHandler {
@@ -73,18 +48,6 @@ impl Handler for OffsetCommitHandler {
         let image = self.cluster.metadata.image();
         let (existing, mut outline) = divide(&image, context.version, std::mem::take(&mut request.topics));
         request.topics = existing;
-        let is_member = request.generation_id_or_member_epoch >= 0;
-        if context.positions.has_stale(&image, &request.group_id, is_member, partitions(&request)) {
-            if is_member {
-                return self.fence(&context, request, outline);
-            }
-            // On UNKNOWN_MEMBER_ID, librdkafka would give up the partitions of its other topics too.
-            let response = outline.response(&HashMap::new(), ErrorCode::RebalanceInProgress);
-            return PendingResponse::ready(Response::Message(response));
-        }
-        if !is_member {
-            context.positions.note(&image, &request.group_id, partitions(&request));
-        }
         let group = request.group_id.clone();
         let sender = outline
             .rejections()
@@ -93,7 +56,6 @@ impl Handler for OffsetCommitHandler {
             .then(|| (Arc::clone(&self.groups), request.member_id.clone()));
         let has_partitions = !request.topics.is_empty();
         let commit = GroupRequest::CommitOffsets(caller(&context), request);
-        let positions = context.positions;
         let asked = has_partitions.then(|| Asked::new(&self.groups, &group, commit));
         PendingResponse::later(async move {
             if let Some((groups, member)) = sender
@@ -109,26 +71,9 @@ impl Handler for OffsetCommitHandler {
                 Ok(committed) => outline.response(&codes(committed), ErrorCode::UnknownServerError),
                 Err(code) => outline.response(&HashMap::new(), code),
             };
-            let unknown = ErrorCode::UnknownMemberId.code();
-            if is_member
-                && response
-                    .topics
-                    .iter()
-                    .flat_map(|topic| &topic.partitions)
-                    .any(|one| one.error_code == unknown)
-            {
-                positions.on_removed(&group);
-            }
             Response::Message(response)
         })
     }
-}
-
-fn partitions(request: &OffsetCommitRequest) -> impl Iterator<Item = NamedPartition<'_>> {
-    request.topics.iter().flat_map(|topic| {
-        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-        indexes.map(move |index| (topic.name.as_str(), TopicId::from(topic.topic_id), index))
-    })
 }
 
 /// Error codes by topic name and partition.
@@ -153,13 +98,14 @@ fn divide(
     let mut outline = Vec::new();
     for mut topic in topics {
         let (known, code) = match version >= IDS_SINCE {
-            true => (image.topics.topic(TopicId::from(topic.topic_id)), ErrorCode::UnknownTopicId),
+            true => (image.topic_by_public_id(TopicId::from(topic.topic_id)), ErrorCode::UnknownTopicId),
             false => {
                 let name = TopicName::new(&topic.name).ok();
                 let known = name.and_then(|name| image.topics.topic_by_name(&name));
                 (known, ErrorCode::UnknownTopicOrPartition)
             }
         };
+        let id = known.map_or(topic.topic_id, |known| image.public_id(known.id).into());
         if let Some(known) = known {
             topic.name = known.name.to_string();
             topic.topic_id = known.id.into();
@@ -167,7 +113,7 @@ fn divide(
         let rejection = |partition: i32| missing(known, partition, code);
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         let partitions = indexes.map(|partition| (partition, rejection(partition))).collect();
-        outline.push(TopicOutline { name: topic.name.clone(), id: topic.topic_id, partitions });
+        outline.push(TopicOutline { name: topic.name.clone(), id, partitions });
         topic.partitions.retain(|partition| rejection(partition.partition_index).is_none());
         if !topic.partitions.is_empty() {
             existing.push(topic);

@@ -21,7 +21,6 @@ use klamm_types::{TopicId, TopicName};
 
 use crate::authorization::{AccessCheck, remove_denied};
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::known_positions::KnownPositions;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::{caller, coordinator_code};
@@ -63,8 +62,7 @@ impl Handler for OffsetFetchHandler {
             let groups = self.groups.clone();
             let caller = caller.clone();
             let access = context.access.clone();
-            let positions = context.positions.clone();
-            let fetch = GroupFetch { cluster, groups, caller, access, positions, require_stable };
+            let fetch = GroupFetch { cluster, groups, caller, access, require_stable };
             fetch.run(group)
         });
         let fetched = join_all(fetched);
@@ -93,7 +91,6 @@ struct GroupFetch {
     groups: Arc<dyn Groups>,
     caller: Caller,
     access: Option<Arc<AccessCheck>>,
-    positions: KnownPositions,
     require_stable: bool,
 }
 
@@ -130,7 +127,6 @@ impl GroupFetch {
             group.topics.as_mut().map(|topics| name_topics(&image, by_id, topics)).unwrap_or_default();
         let group_id = group.group_id.clone();
         let wanted = group.topics.clone();
-        self.note_positions(&image, &group);
         let mut response = match self.fetch(group).await {
             Ok(response) => response,
             Err(code) => rejected(code, wanted.unwrap_or_default()),
@@ -141,18 +137,6 @@ impl GroupFetch {
             response.topics.extend(unknown);
         }
         response
-    }
-
-    fn note_positions(&self, image: &MetadataImage, group: &OffsetFetchRequestGroup) {
-        self.positions.on_fetch(&group.group_id);
-        let Some(topics) = &group.topics else { return self.positions.forget(&group.group_id) };
-        let partitions = topics.iter().flat_map(|topic| {
-            topic
-                .partition_indexes
-                .iter()
-                .map(move |index| (topic.name.as_str(), TopicId::from(topic.topic_id), *index))
-        });
-        self.positions.note(image, &group.group_id, partitions);
     }
 
     async fn fetch(&self, group: OffsetFetchRequestGroup) -> Result<OffsetFetchResponseGroup, ErrorCode> {
@@ -190,8 +174,11 @@ fn name_topics(
             topic.topic_id = known.map_or(TopicId::ZERO, |known| known.id).into();
             return true;
         }
-        match image.topics.topic(TopicId::from(topic.topic_id)) {
-            Some(known) => topic.name = known.name.to_string(),
+        match image.topic_by_public_id(TopicId::from(topic.topic_id)) {
+            Some(known) => {
+                topic.name = known.name.to_string();
+                topic.topic_id = known.id.into();
+            }
             None => unknown.push(without_offsets(topic, ErrorCode::UnknownTopicId)),
         }
         !topic.name.is_empty()
@@ -199,13 +186,14 @@ fn name_topics(
     unknown
 }
 
-/// Sets the topic's id. Returns `false` if the topic does not exist.
+/// Sets the topic's public id. Returns `false` if the topic does not exist.
 fn identify(image: &MetadataImage, topic: &mut OffsetFetchResponseTopics) -> bool {
     if topic.topic_id.is_zero() {
         let name = TopicName::new(&topic.name).ok();
         let known = name.and_then(|name| image.topics.topic_by_name(&name));
         topic.topic_id = known.map_or(TopicId::ZERO, |known| known.id).into();
     }
+    topic.topic_id = image.public_id(topic.topic_id.into()).into();
     !topic.topic_id.is_zero()
 }
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::{PartitionHandle, PartitionUnavailable, ReplicaManager};
+use klamm_broker_coordinators::ReadPauses;
 use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_protocol::ErrorCode;
-use klamm_types::{LeaderEpoch, PartitionId, TopicName};
+use klamm_types::{LeaderEpoch, PartitionId, TopicId, TopicName};
 use tokio::sync::Semaphore;
 
 use crate::handlers::cluster::Cluster;
@@ -33,6 +34,8 @@ pub struct DataConfig {
     pub waiting_fetch_bytes_max: usize,
     /// A batch is refused if its decompression would take more memory than this.
     pub codec_bytes_max: u64,
+    /// The most memory for one DescribeConfigs response.
+    pub configs_response_bytes_max: usize,
 }
 
 impl Default for DataConfig {
@@ -43,6 +46,7 @@ impl Default for DataConfig {
             fetch_session_bytes_max: 64 << 20,
             waiting_fetch_bytes_max: 512 << 20,
             codec_bytes_max: u64::MAX,
+            configs_response_bytes_max: usize::MAX,
         }
     }
 }
@@ -59,6 +63,7 @@ pub struct DataPlane {
     pub(crate) schemas: Arc<SchemaValidation>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) selector: ReplicaSelector,
+    pub(crate) read_pauses: ReadPauses,
 }
 
 impl fmt::Debug for DataPlane {
@@ -74,6 +79,7 @@ impl DataPlane {
         replicas: Arc<ReplicaManager>,
         cluster: Arc<Cluster>,
         schemas: Arc<SchemaValidation>,
+        read_pauses: ReadPauses,
     ) -> Arc<Self> {
         let sessions = FetchSessions::new(SessionLimits {
             sessions_max: config.fetch_sessions_max,
@@ -92,11 +98,17 @@ impl DataPlane {
             schemas,
             cluster,
             selector,
+            read_pauses,
         })
     }
 
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.cluster.metadata.image()
+    }
+
+    /// Whether the topic was just undeleted, and its groups have not rejoined yet.
+    pub(crate) fn pauses_reads(&self, image: &MetadataImage, topic: TopicId) -> bool {
+        image.undeletion(topic).is_some_and(|undeletion| self.read_pauses.is_paused(topic, undeletion))
     }
 
     /// The topic that a request names.
@@ -105,7 +117,7 @@ impl DataPlane {
     /// The error code if this broker does not know the topic.
     pub(crate) fn topic(image: &MetadataImage, key: &TopicKey) -> Result<Arc<TopicImage>, ErrorCode> {
         match key {
-            TopicKey::Id(id) => image.topics.topic(*id).cloned().ok_or(ErrorCode::UnknownTopicId),
+            TopicKey::Id(id) => image.topic_by_public_id(*id).cloned().ok_or(ErrorCode::UnknownTopicId),
             TopicKey::Name(name) => {
                 let name = TopicName::new(name).ok();
                 let topic = name.and_then(|name| image.topics.topic_by_name(&name).cloned());

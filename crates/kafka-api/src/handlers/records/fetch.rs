@@ -5,6 +5,8 @@
 //! that changes. The response is sent when there is enough data, when a partition has something other than
 //! records to return, such as an error, or when the wait time expires.
 //!
+//! A request for old records needs one of their disk's few permits, so that replaying consumers cannot take all threads.
+//!
 //! Records that only the object store has are taken from its cache. If they are not there yet, the request starts their
 //! load and is deferred. Other partitions never wait for that.
 //!
@@ -22,6 +24,7 @@ use klamm_protocol::messages::fetch_request::FetchTopic;
 use klamm_protocol::messages::fetch_response::PartitionData;
 use klamm_protocol::messages::{FetchRequest, FetchResponse};
 use klamm_protocol::{ErrorCode, Records, VersionRange};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::dispatch::context::RequestContext;
@@ -38,7 +41,7 @@ use read::{Limits, Reader, Search};
 use response::FetchResponder;
 
 /// First version with topic ids instead of names (KIP-516).
-pub(crate) const BY_ID_SINCE: i16 = 13;
+const BY_ID_SINCE: i16 = 13;
 /// First version with fetch sessions, and with an error code for the whole response (KIP-227).
 const SESSIONS_SINCE: i16 = 7;
 /// First version in which consumers may fetch from followers (KIP-392).
@@ -65,15 +68,9 @@ impl FetchHandler {
         Self { plane }
     }
 
-    /// Whether the client must reconnect, to get a version with names. librdkafka aborts its process if it finds
-    /// the id in a response under a name that it has not asked for (`rd_kafka_fetch_reply_handle_partition`).
-    fn needs_names(&self, context: &RequestContext, request: &FetchRequest) -> bool {
-        if context.version < BY_ID_SINCE || !context.software.is_librdkafka() {
-            return false;
-        }
-        let image = self.plane.image();
-        request.topics.iter().any(|topic| image.is_renamed(topic.topic_id.into()))
-            && image.has_renamed_topic()
+    fn waiting_memory(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let memory = Arc::clone(&self.plane.waiting_fetch_memory);
+        memory.try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)).ok()
     }
 }
 
@@ -83,9 +80,6 @@ impl Handler for FetchHandler {
     const VERSIONS: VersionRange = FetchRequest::VERSIONS;
 
     fn handle(&self, context: RequestContext, request: FetchRequest) -> PendingResponse<FetchResponse> {
-        if self.needs_names(&context, &request) {
-            return PendingResponse::ready(Response::CloseConnection);
-        }
         let asked = match Asked::new(&context, request) {
             Ok(asked) => asked,
             Err(rejected) => return PendingResponse::ready(Response::Message(rejected)),
@@ -105,12 +99,22 @@ impl Handler for FetchHandler {
         };
         let bytes = search.len().saturating_sub(WAITING_PARTITIONS_FREE).saturating_mul(each);
         let responder = FetchResponder { plane: Arc::clone(&self.plane), context };
-        let found = search.look(max_wait, Duration::ZERO);
-        if found.wait_left(max_wait, Duration::ZERO).is_none() {
-            return PendingResponse::ready(responder.answer(search, found));
-        }
-        let memory = Arc::clone(&self.plane.waiting_fetch_memory);
-        let Ok(memory) = memory.try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)) else {
+        let found = match search.look_first(max_wait) {
+            Ok(found) if found.wait_left(max_wait, Duration::ZERO).is_none() => {
+                return PendingResponse::ready(responder.answer(search, found));
+            }
+            Ok(found) => found,
+            Err(permits) => {
+                let memory = self.waiting_memory(bytes).inspect(|_| responder.context.memory.release());
+                return PendingResponse::later(async move {
+                    let _memory = memory;
+                    let looked = search.look_in_turn(permits, max_wait).await;
+                    looked
+                        .map_or(Response::CloseConnection, |(search, found)| responder.answer(search, found))
+                });
+            }
+        };
+        let Some(memory) = self.waiting_memory(bytes) else {
             responder.context.session.mute(max_wait.min(POLL_INTERVAL));
             return PendingResponse::ready(responder.answer(search, found));
         };

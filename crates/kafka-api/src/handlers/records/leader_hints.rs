@@ -45,11 +45,10 @@ impl<'a> LeaderHints<'a> {
 
     /// The leader of a partition, or `None` if the partition is unknown. Its endpoint is added to the response.
     ///
-    /// A renamed topic has no hints either. A consumer may know its id by the old name, and only its old leader epoch
-    /// makes it look that name up again. With the new epoch, it would read this topic and commit for the other one
-    /// (`handleFetchSuccess` in Java's `AbstractFetch`).
+    /// A topic that was renamed with the same id has no hints either, so that its consumers refresh their metadata.
     pub(crate) fn leader(&mut self, topic: TopicId, partition: i32) -> Option<Leader> {
-        if self.image.is_renamed(topic) {
+        let topic = self.image.stored_id(topic);
+        if self.image.is_renamed_with_same_id(topic) {
             return None;
         }
         let registration = self.image.topics.partition(topic, PartitionId(partition))?;

@@ -7,16 +7,13 @@
 //! When a batch of an idempotent producer fails with a temporary error, the producer will resend it. Later batches of
 //! the producer have to wait until then (`rejected_sequences.rs`).
 //!
-//! A topic keeps its id when it comes back from the trash under a new name, and a client with old metadata takes
-//! that id for the old name. So a request with the id of such a topic closes its connection, and ApiVersions offers
-//! only versions with names while the topic exists (`acknowledged-in-named-topic`).
-//!
 //! With `acks=0` there is no response, so a failure closes the connection; otherwise the client would not notice it.
 //!
 //! The first batch of a transaction to a partition waits until the transaction coordinator has confirmed the
 //! partition (`produce/transactional.rs`). A batch for a topic with schema validation may wait for its
 //! schemas (`produce/validated.rs`). The requests of a mirror's copier take another path (`produce/mirrored.rs`).
 
+mod memory;
 mod mirrored;
 pub(crate) mod rejected_sequences;
 mod response;
@@ -39,7 +36,7 @@ use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use klamm_protocol::messages::produce_response::BatchIndexAndErrorMessage;
 use klamm_protocol::messages::{ProduceRequest, ProduceResponse};
 use klamm_protocol::{ErrorCode, Uuid, VersionRange};
-use klamm_record::{BatchHeader, Codec, HEADER_LEN, ValidationError, fills_zstd_window_over};
+use klamm_record::{BatchHeader, Codec, ValidationError};
 use klamm_schema::Budget;
 use klamm_types::{TopicId, TopicName};
 use parking_lot::Mutex;
@@ -47,6 +44,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::dispatch::context::RequestContext;
+use crate::dispatch::quirks::Quirk;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::is_internal;
 use crate::handlers::records::data_plane::DataPlane;
@@ -58,11 +56,9 @@ use transactional::{Admissions, Questions};
 use validated::{Unchecked, need_of};
 
 /// First version with topic ids instead of names (KIP-516).
-pub(crate) const BY_ID_SINCE: i16 = 13;
+const BY_ID_SINCE: i16 = 13;
 /// First version whose clients may send zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-/// Batches of up to this size are written on the connection's task even if they must be decompressed.
-const INLINE_BYTES_MAX: usize = 16 << 10;
 /// The longest time that an append may wait for acknowledgements.
 const TIMEOUT_MS_MAX: u64 = 60 * 60 * 1000;
 
@@ -89,9 +85,7 @@ impl Handler for ProduceHandler {
         if !request.mirrors.is_empty() {
             return mirrored::handle(plane, context, request);
         }
-        // A client that has not asked for the versions on this connection would not ask on the next one either.
-        let asks_again = || context.software.name().is_some();
-        if context.version >= BY_ID_SINCE && has_renamed_topic(&plane.image(), &request) && asks_again() {
+        if context.version >= BY_ID_SINCE && may_mean_old_name(&plane.image(), &context, &request) {
             // No later request is read, since its batches would overtake these.
             return PendingResponse::staged(pending(), ready(Response::CloseConnection));
         }
@@ -109,8 +103,8 @@ impl Handler for ProduceHandler {
         if let Some(questions) = job.admit_open(&request) {
             return job.append_in_transaction(acks, request, questions);
         }
-        if job.takes_long(&request) {
-            return job.append_aside(acks, request);
+        if let Some(threads) = job.codec_threads(&request) {
+            return job.append_aside(acks, request, threads);
         }
         let written = job.append_all(acks, request);
         if need_of(&written).is_some() {
@@ -125,8 +119,12 @@ impl Handler for ProduceHandler {
     }
 }
 
-fn has_renamed_topic(image: &MetadataImage, request: &ProduceRequest) -> bool {
-    request.topic_data.iter().any(|topic| image.is_renamed(topic.topic_id.into()))
+/// Whether the request has the id of a topic that was renamed with the same id while the connection was open. A closed
+/// connection makes the client refresh its metadata.
+fn may_mean_old_name(image: &MetadataImage, context: &RequestContext, request: &ProduceRequest) -> bool {
+    let ids = request.topic_data.iter().map(|topic| TopicId::from(topic.topic_id));
+    let renamed = ids.filter(|id| image.is_renamed_with_same_id(*id));
+    renamed.filter_map(|id| image.undeletion(id)).any(|undeletion| context.was_connected_at(undeletion.at))
 }
 
 /// Keeps a connection from reading its next request, until it is dropped.
@@ -262,26 +260,6 @@ fn reject_all(request: ProduceRequest, code: ErrorCode) -> Vec<TopicOutcomes> {
 }
 
 impl Job {
-    /// Whether writing the batches would block the connection's task for too long.
-    fn takes_long(&self, request: &ProduceRequest) -> bool {
-        let image = self.plane.image();
-        request.topic_data.iter().any(|topic| {
-            let mut large = topic.partition_data.iter().filter_map(|data| {
-                let records = records_of(data).filter(|records| records.len() > INLINE_BYTES_MAX)?;
-                // A batch without a valid header is rejected quickly.
-                Some((data.index, header_of(records)?))
-            });
-            let compresses = |index| {
-                let topic = DataPlane::topic(&image, &self.key_of(topic));
-                let partition = topic.and_then(|topic| self.plane.partition(&topic, index));
-                partition.is_ok_and(|partition| partition.compresses())
-            };
-            large.any(|(index, header)| {
-                header.attributes().compression() != Ok(Codec::None) || compresses(index)
-            })
-        })
-    }
-
     fn key_of(&self, topic: &TopicProduceData) -> TopicKey {
         if self.context.version >= BY_ID_SINCE {
             TopicKey::Id(topic.topic_id.into())
@@ -291,10 +269,18 @@ impl Job {
     }
 
     /// Writes the batches on a thread that may block. The connection reads its next request only after that.
-    fn append_aside(self, acks: Acks, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
+    fn append_aside(
+        self,
+        acks: Acks,
+        request: ProduceRequest,
+        threads: u64,
+    ) -> PendingResponse<ProduceResponse> {
         let (writing, accepted) = until_written();
-        let appending =
-            self.context.client.clone().spawn_codec(move || self.append_staged(acks, request, writing));
+        let appending = self
+            .context
+            .client
+            .clone()
+            .spawn_codec(threads, move || self.append_staged(acks, request, writing));
         let done = async move {
             let Some((job, appends, writing)) = appending.await else { return Response::CloseConnection };
             job.finish(acks, appends, writing).await
@@ -313,10 +299,13 @@ impl Job {
         let (writing, accepted) = until_written();
         let done = async move {
             self.admit_confirmed(questions).await;
-            let takes_long = self.takes_long(&request);
+            let threads = self.codec_threads(&request);
             let client = self.context.client.clone();
             let append = move || self.append_staged(acks, request, writing);
-            let appended = if takes_long { client.spawn_codec(append).await } else { Some(append()) };
+            let appended = match threads {
+                Some(threads) => client.spawn_codec(threads, append).await,
+                None => Some(append()),
+            };
             let Some((job, appends, writing)) = appended else { return Response::CloseConnection };
             job.finish(acks, appends, writing).await
         };
@@ -382,9 +371,7 @@ impl Job {
             if is_internal(topic.name.as_str()) {
                 return Err(ErrorCode::InvalidTopicException);
             }
-            // The client keeps its versions, or the topic has come back while the request waited.
-            let is_ambiguous = matches!(key, TopicKey::Id(id) if image.is_renamed(id));
-            if is_ambiguous { Err(ErrorCode::UnknownTopicId) } else { Ok(topic) }
+            Ok(topic)
         });
         let TopicProduceData { name, topic_id, partition_data } = topic;
         // With `acks=0`, a refused batch would be lost.
@@ -434,15 +421,8 @@ impl Job {
             if is_zstd && self.context.version < ZSTD_SINCE {
                 return Err(ErrorCode::UnsupportedCompressionType.into());
             }
-            let payload = records.get(HEADER_LEN..).unwrap_or_default();
-            if is_zstd && fills_zstd_window_over(payload, self.plane.config.codec_bytes_max) {
-                let message = "the broker lacks the memory to decompress this batch; lower the level of zstd or the size of batches";
-                return Err(Failure {
-                    message: Some(message.to_owned()),
-                    ..ErrorCode::MessageTooLarge.into()
-                });
-            }
         }
+        self.check_memory(header, &records)?;
         let is_transactional =
             header.is_some_and(|header| header.attributes().is_transactional() && header.has_producer_id());
         let origin = if is_transactional { self.admissions.origin(topic.id, index)? } else { options.origin };
@@ -455,6 +435,9 @@ impl Job {
         }
         let first_sequence =
             if is_transactional { self.first_in_transaction(first_sequence) } else { first_sequence };
+        if let Some(pause) = partition.producer_pause(self.bytes) {
+            self.context.session.mute(pause);
+        }
         let config = partition.log().config();
         let admitted =
             Admitted { partition, records, options: AppendOptions { first_sequence, origin, ..*options } };
@@ -484,7 +467,7 @@ impl Job {
         outcome: &PartitionAppend,
     ) {
         let rejected = &self.plane.rejected;
-        let client = self.context.software.name();
+        let splits = || self.context.software.has(Quirk::SplitsLargeBatches);
         let code = match outcome {
             PartitionAppend::Held(..) => return,
             PartitionAppend::Rejected(failure) => Some(failure.code),
@@ -499,12 +482,12 @@ impl Job {
             (None, Ok(topic)) if !rejected.is_empty() => {
                 rejected.forget(&names_of(topic, index), batch, Instant::now());
             }
-            (Some(code), Ok(topic)) if comes_again(code, batch, client) => {
+            (Some(code), Ok(topic)) if comes_again(code, batch, splits()) => {
                 // The batch goes to the topic that has the name when it is resent.
                 let [_, name] = names_of(topic, index);
                 rejected.remember(name, batch, Instant::now());
             }
-            (Some(code), Err(key)) if comes_again(code, batch, client) && may_be_topic(key) => {
+            (Some(code), Err(key)) if comes_again(code, batch, splits()) && may_be_topic(key) => {
                 let name = PartitionKey { topic: key.clone(), partition: index };
                 rejected.remember(name, batch, Instant::now());
             }

@@ -105,15 +105,16 @@ impl<'a> PartitionCheck<'a> {
         Self { image: cluster.metadata.image(), context, last: None }
     }
 
-    fn check(&mut self, (topic_id, partition): TopicIdPartition) -> Result<(), ErrorCode> {
-        let topic = self.image.topics.topic(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    /// Takes the partition by its public id, as sessions and responses do, and returns it by its stored id.
+    fn check(&mut self, (topic_id, partition): TopicIdPartition) -> Result<TopicIdPartition, ErrorCode> {
+        let topic = self.image.topic_by_public_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         self.last.take_if(|(last, _)| *last != topic_id);
         let access = self.context.access.as_ref();
         let allows = || access.is_none_or(|access| access.topic(Operation::Read, topic.name.as_str()));
         if !self.last.get_or_insert_with(|| (topic_id, allows())).1 {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
-        topic.partition(partition).map(drop).ok_or(ErrorCode::UnknownTopicOrPartition)
+        topic.partition(partition).map(|_| (topic.id, partition)).ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 }
 
@@ -126,7 +127,7 @@ impl Acknowledged {
         check: &mut PartitionCheck<'_>,
     ) -> Self {
         let applied = named.iter().filter(|(_, ranges)| !ranges.is_empty()).map(|(&partition, ranges)| {
-            (partition, check.check(partition).map(|()| member.acknowledge(partition, ranges, may_renew)))
+            (partition, check.check(partition).map(|stored| member.acknowledge(stored, ranges, may_renew)))
         });
         Self(applied.collect())
     }

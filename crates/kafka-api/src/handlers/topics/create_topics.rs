@@ -71,7 +71,7 @@ pub(crate) async fn create(
         // A name that occurs twice gets one result.
         let Some(times) = named.remove(&topic.name) else { continue };
         let name = topic.name.clone();
-        match new_topic(topic, times).and_then(within_quota) {
+        match new_topic(cluster, topic, times).and_then(within_quota) {
             Ok(topic) => wanted.push(topic),
             Err(rejected) => results.push(error_result(name, rejected)),
         }
@@ -94,7 +94,7 @@ fn new_partitions(cluster: &Cluster, topic: &NewTopic) -> usize {
 ///
 /// # Errors
 /// If the request itself is invalid.
-fn new_topic(topic: CreatableTopic, times: usize) -> Result<NewTopic, ApiError> {
+fn new_topic(cluster: &Cluster, topic: CreatableTopic, times: usize) -> Result<NewTopic, ApiError> {
     if times > 1 {
         return Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."));
     }
@@ -107,10 +107,15 @@ fn new_topic(topic: CreatableTopic, times: usize) -> Result<NewTopic, ApiError> 
         assignments.map(|a| ReplicaAssignment { partition_id: a.partition_index, replicas: a.broker_ids });
     let mut configs = Vec::with_capacity(topic.configs.len());
     for config in topic.configs {
-        let Some(value) = config.value else {
+        let Some(mut value) = config.value else {
             let reason = format!("Null value not supported for topic configs: {}", config.name);
             return Err(ApiError::new(ErrorCode::InvalidConfig, reason));
         };
+        if config.name == klamm_types::RECOVERY_SOURCE
+            && let Ok(source) = value.parse()
+        {
+            value = cluster.metadata.image().stored_id(source).to_string();
+        }
         configs.push(ConfigEntry { key: config.name, value });
     }
     Ok(NewTopic {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::topic_reference::Reference;
@@ -69,6 +70,7 @@ async fn delete(
     timeout: Duration,
 ) -> Vec<DeletableTopicResult> {
     let topics: Vec<Named> = topics.into_iter().map(|topic| (topic.name, topic.topic_id)).collect();
+    let image = cluster.metadata.image();
     let mut times = BTreeMap::<Named, usize>::new();
     for named in &topics {
         *times.entry(named.clone()).or_default() += 1;
@@ -79,25 +81,32 @@ async fn delete(
         let Some(times) = times.remove(&named) else { continue };
         let within_quota =
             |reference| admit_mutation(context, || partition_count(cluster, &named)).map(|()| reference);
-        match reference(&named, times).and_then(within_quota) {
+        match reference(&image, &named, times).and_then(within_quota) {
             Ok(reference) => wanted.push((named, reference)),
             Err(rejected) => results.push(error_result(named, rejected)),
         }
     }
-    results.extend(submit_topics(cluster, wanted, timeout).await);
+    for result in submit_topics(cluster, wanted, timeout).await {
+        results.push(DeletableTopicResult {
+            topic_id: image.public_id(result.topic_id.into()).into(),
+            ..result
+        });
+    }
     results
 }
 
 fn partition_count(cluster: &Cluster, (name, id): &Named) -> usize {
     match name {
         Some(name) => cluster.partition_count(name).unwrap_or(0),
-        None => {
-            cluster.metadata.image().topics.topic((*id).into()).map_or(0, |topic| topic.partitions().count())
-        }
+        None => cluster
+            .metadata
+            .image()
+            .topic_by_public_id((*id).into())
+            .map_or(0, |topic| topic.partitions().count()),
     }
 }
 
-fn reference((name, id): &Named, times: usize) -> Result<Reference, ApiError> {
+fn reference(image: &MetadataImage, (name, id): &Named, times: usize) -> Result<Reference, ApiError> {
     let rejected = |reason: &str| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     match (name, id.is_zero()) {
         (None, true) => rejected("Neither topic name nor id were specified."),
@@ -105,7 +114,13 @@ fn reference((name, id): &Named, times: usize) -> Result<Reference, ApiError> {
         (Some(_), true) if times > 1 => rejected("Duplicate topic name."),
         (None, false) if times > 1 => rejected("Duplicate topic id."),
         (Some(name), true) => Ok(Reference::Name(name.clone())),
-        (None, false) => Ok(Reference::TopicId(id.0.to_vec().into())),
+        (None, false) => {
+            let stored = image.stored_id((*id).into());
+            if image.public_id(stored).0 != id.0 {
+                return Err(ApiError::plain(ErrorCode::UnknownTopicId));
+            }
+            Ok(Reference::TopicId(stored.0.to_vec().into()))
+        }
     }
 }
 

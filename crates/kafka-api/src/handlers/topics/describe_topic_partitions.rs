@@ -150,7 +150,7 @@ fn describe(
     let described = DescribeTopicPartitionsResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(topic.name.to_string()),
-        topic_id: topic.id.into(),
+        topic_id: view.image.public_id(topic.id).into(),
         is_internal: is_internal(topic.name.as_str()),
         partitions,
         topic_authorized_operations: TOPIC_OPERATIONS,

@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::dispatch::context::RequestContext;
+use crate::dispatch::quirks::Quirk;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::controller_request::submit;
 use crate::handlers::cluster::{
@@ -129,7 +130,7 @@ fn suspected_leaders(
     {
         let topic = |wanted: &MetadataRequestTopic| match wanted.name.as_deref() {
             Some(name) => view.topic(name),
-            None => view.image.topics.topic(TopicId::from(wanted.topic_id)),
+            None => view.image.topic_by_public_id(TopicId::from(wanted.topic_id)),
         };
         let partitions =
             wanted.iter().filter_map(topic).flat_map(|topic| topic.partitions().map(|(_, at)| at));
@@ -210,9 +211,11 @@ fn describe(
     context: &RequestContext,
 ) -> MetadataResponse {
     let version = context.version;
-    // Java's share consumer (4.4) keeps to a dead leader for as long as that broker is listed.
-    let is_java = context.software.is_java();
-    let recently_fenced = if is_java { BTreeSet::new() } else { cluster.metadata.recently_fenced() };
+    let recently_fenced = if context.software.has(Quirk::SticksToListedBroker) {
+        BTreeSet::new()
+    } else {
+        cluster.metadata.recently_fenced()
+    };
     let asked = request.include_cluster_authorized_operations && (8..=10).contains(&version);
     MetadataResponse {
         throttle_time_ms: 0,
@@ -271,7 +274,7 @@ impl TopicsResponse<'_> {
     }
 
     fn by_id(&self, id: Uuid) -> MetadataResponseTopic {
-        match self.view.image.topics.topic(TopicId::from(id)) {
+        match self.view.image.topic_by_public_id(TopicId::from(id)) {
             Some(topic) => self.topic(topic),
             None => MetadataResponseTopic {
                 error_code: ErrorCode::UnknownTopicId.code(),
@@ -309,7 +312,7 @@ impl TopicsResponse<'_> {
         MetadataResponseTopic {
             error_code: ErrorCode::None.code(),
             name: Some(topic.name.to_string()),
-            topic_id: topic.id.into(),
+            topic_id: self.view.image.public_id(topic.id).into(),
             is_internal: is_internal(topic.name.as_str()),
             partitions: partitions.collect(),
             topic_authorized_operations: self.authorized_operations(),

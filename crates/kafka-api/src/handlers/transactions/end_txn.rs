@@ -9,6 +9,7 @@ use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{EndTxnRequest, EndTxnResponse};
 
 use crate::dispatch::context::RequestContext;
+use crate::dispatch::quirks::Quirk;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::transactions::requests::{
     ProducerIdSource, connection_of, fenced_code, producer, with_fresh_id,
@@ -43,7 +44,7 @@ impl Handler for EndTxnHandler {
         PendingResponse::later(async move {
             let EndTxnRequest { transactional_id, producer_id, producer_epoch, committed } = request;
             let bumps_epoch = context.version >= BUMPS_SINCE;
-            let connection = repeats(&context).then(|| connection_of(&context));
+            let connection = context.software.has(Quirk::RetriesEndTxn).then(|| connection_of(&context));
             let end = |fresh| TransactionRequest::End {
                 id: transactional_id.as_str().into(),
                 producer: producer(producer_id, producer_epoch),
@@ -66,29 +67,5 @@ impl Handler for EndTxnHandler {
                 },
             })
         })
-    }
-}
-
-/// Whether the client sends EndTxn again after CONCURRENT_TRANSACTIONS. kafkajs does not, and clients without a name
-/// are not known.
-fn repeats(context: &RequestContext) -> bool {
-    let repeating = ["apache-kafka-java", "confluent-kafka-python", "kafka-python", "kgo", "librdkafka"];
-    context.software.name().is_some_and(|name| repeating.contains(&name))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixtures::cluster::context_of;
-
-    #[test]
-    fn a_client_has_to_repeat_only_if_it_is_known_to() {
-        for (name, expected) in
-            [("librdkafka", true), ("apache-kafka-java", true), ("kafkajs", false), ("", false)]
-        {
-            let context = context_of::<EndTxnRequest>(3);
-            context.software.set(name, "1");
-            assert_eq!(repeats(&context), expected, "{name}");
-        }
     }
 }

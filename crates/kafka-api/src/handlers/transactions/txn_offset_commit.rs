@@ -24,10 +24,8 @@ use crate::handlers::transactions::requests::{TransactionDependencies, producer}
 
 /// First version in which this request adds the partition to the transaction.
 const ADDS_SINCE: i16 = 5;
-/// First version with a member id, whose clients abort their transaction on UNKNOWN_MEMBER_ID.
-const MEMBERS_SINCE: i16 = 3;
 /// First version with topic ids instead of names.
-pub(crate) const IDS_SINCE: i16 = 6;
+const IDS_SINCE: i16 = 6;
 /// First version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_SINCE: i16 = 4;
 
@@ -58,27 +56,24 @@ impl Handler for TxnOffsetCommitHandler {
     ) -> PendingResponse<TxnOffsetCommitResponse> {
         let dependencies = self.dependencies.clone();
         let image = dependencies.cluster.metadata.image();
-        // The offsets may be meant for the topic that has the old name now. The next connection gets a version with names.
-        let names_renamed = request.topics.iter().any(|topic| image.is_renamed(topic.topic_id.into()));
-        if names_renamed && image.has_renamed_topic() && context.software.name().is_some() {
-            return PendingResponse::ready(Response::CloseConnection);
-        }
         let must_abort =
             context.version >= IDS_SINCE && request.topics.iter().any(|topic| is_gone(&image, topic));
+        let public_ids: Vec<Uuid> = request.topics.iter().map(|topic| topic.topic_id).collect();
         let rejected = name_topics(&image, context.version, &mut request.topics);
         let outline: Outline = request
             .topics
             .iter()
-            .map(|topic| {
+            .zip(public_ids)
+            .map(|(topic, id)| {
                 let numbers = topic.partitions.iter().map(|partition| partition.partition_index);
-                (topic.name.clone(), topic.topic_id, numbers.collect())
+                (topic.name.clone(), id, numbers.collect())
             })
             .collect();
         request.topics.iter_mut().for_each(|topic| {
             topic.partitions.retain(|one| !rejected.contains_key(&(topic.name.clone(), one.partition_index)));
         });
         request.topics.retain(|topic| !topic.partitions.is_empty());
-        if must_abort || take_stale(&image, &context, &request) {
+        if must_abort {
             let response = respond(outline, &Codes::new(), &Err(ErrorCode::UnknownMemberId));
             return PendingResponse::ready(Response::Message(response));
         }
@@ -104,25 +99,11 @@ impl Handler for TxnOffsetCommitHandler {
 /// `TransactionManager` of 4.4). If this broker's metadata is merely behind, the abort loses nothing.
 fn is_gone(image: &MetadataImage, topic: &TxnOffsetCommitRequestTopic) -> bool {
     let id = TopicId::from(topic.topic_id);
-    if let Some(trashed) = image.trash.topic(id) {
+    if let Some(trashed) = image.trash.topic(image.stored_id(id)) {
         return image.topics.topic_by_name(&trashed.topic.name).is_some();
     }
-    topic.partitions.iter().any(|one| image.topics.partition(id, PartitionId(one.partition_index)).is_none())
-}
-
-/// Whether a client without membership may commit its position in another topic. That is refused only once,
-/// because the application goes back to the committed offsets when it aborts.
-fn take_stale(image: &MetadataImage, context: &RequestContext, request: &TxnOffsetCommitRequest) -> bool {
-    if context.version < MEMBERS_SINCE || !request.member_id.is_empty() {
-        return false;
-    }
-    let partitions = request.topics.iter().flat_map(|topic| {
-        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-        indexes.map(move |index| (topic.name.as_str(), TopicId::from(topic.topic_id), index))
-    });
-    let is_stale = context.positions.has_stale(image, &request.group_id, false, partitions.clone());
-    context.positions.note(image, &request.group_id, partitions);
-    is_stale
+    let Some(known) = image.topic_by_public_id(id) else { return true };
+    topic.partitions.iter().any(|one| known.partition(PartitionId(one.partition_index)).is_none())
 }
 
 /// Sets the name and id of every topic. Returns the error codes of partitions that do not exist.
@@ -130,7 +111,7 @@ fn name_topics(image: &MetadataImage, version: i16, topics: &mut [TxnOffsetCommi
     let mut rejected = Codes::new();
     for topic in topics {
         let (known, code) = if version >= IDS_SINCE {
-            (image.topics.topic(TopicId::from(topic.topic_id)), ErrorCode::UnknownTopicId)
+            (image.topic_by_public_id(TopicId::from(topic.topic_id)), ErrorCode::UnknownTopicId)
         } else {
             let name = TopicName::new(&topic.name).ok();
             let known = name.and_then(|name| image.topics.topic_by_name(&name));
@@ -223,12 +204,11 @@ fn respond(outline: Outline, rejected: &Codes, codes: &Result<Codes, ErrorCode>)
 
 #[cfg(test)]
 mod tests {
-    use klamm_metadata::{DELETION_VERSION, MetadataRecord, Undeletion};
+    use klamm_metadata::MetadataRecord;
     use klamm_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestPartition;
-    use klamm_types::{LeaderEpoch, Timestamp};
 
     use super::*;
-    use crate::fixtures::cluster::{TestCluster, context_of, topic, topic_id};
+    use crate::fixtures::cluster::{TestCluster, topic, topic_id};
 
     #[test]
     fn a_commit_waits_only_for_a_topic_in_the_trash_whose_name_is_free() {
@@ -247,34 +227,5 @@ mod tests {
         assert!(!gone(1, 0));
         test.learn(&topic(2, "t", &[&[1]]));
         assert!(gone(1, 0));
-    }
-
-    #[test]
-    fn the_first_commit_after_a_swap_is_stale() {
-        let test = TestCluster::with_brokers(&[(1, false)]);
-        test.learn(&topic(1, "t", &[&[1]]));
-        let level = MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.into(), level: 2 };
-        let undeletion = Undeletion {
-            at: Timestamp(1),
-            name_was_reused: true,
-            leader_epoch: LeaderEpoch(1),
-            retention_pause: None,
-        };
-        test.learn(&[level, undeletion.record(topic_id(1))]);
-        let image = test.cluster().metadata.image();
-        let context = context_of::<TxnOffsetCommitRequest>(3);
-        let found = [2, 1, 1].map(|id| {
-            let topic = TxnOffsetCommitRequestTopic {
-                name: "t".to_owned(),
-                topic_id: topic_id(id).into(),
-                partitions: vec![TxnOffsetCommitRequestPartition::default()],
-            };
-            take_stale(
-                &image,
-                &context,
-                &TxnOffsetCommitRequest { topics: vec![topic], ..Default::default() },
-            )
-        });
-        assert_eq!(found, [false, true, false]);
     }
 }

@@ -77,6 +77,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["twins"], &["three_hundred_programs"]),
     },
     Campaign {
+        name: "recreate",
+        what: "ten groups run while a topic is recreated, also on Apache Kafka, and then undeleted",
+        minutes: 5,
+        work: with_nodes(&["twins"], &["a_recreated_topic_costs", "an_undelete_repeats_no"]),
+    },
+    Campaign {
         name: "trash",
         what: "10,000 topics are created and deleted, and an erasure is overdue",
         minutes: 5,
@@ -380,6 +386,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         what: "from three nodes to five and back among kills; 100 rolling restarts",
         minutes: 15,
         work: with_nodes(&["cluster"], &["grows_and_shrinks", "a_hundred_rolling_restarts"]),
+    },
+    Campaign {
+        name: "large-messages",
+        what: "the largest messages in each codec, under memory limits of 256 MiB, 1 GiB and 4 GiB",
+        minutes: 10,
+        work: with_nodes(&["overload"], &["large_messages_cause_no_oom_kill"]),
     },
     Campaign {
         name: "remedies",

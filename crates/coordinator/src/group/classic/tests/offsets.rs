@@ -216,16 +216,12 @@ fn a_transaction_commits_its_offsets_during_a_rebalance() {
 }
 
 #[test]
-fn members_are_fenced_once_whenever_the_name_gets_another_topic() {
+fn members_are_fenced_by_an_undelete_but_not_by_a_new_topic() {
     let [old, new] = [1, 2].map(|number| TopicId([number; 16]));
     let (mut test, clients) = stable_group(2);
     test.commit_for(&clients[0], &["t"]);
     test.change_trash(|step| step.delete(old).create(new, "t"));
-    assert_eq!(test.try_commit_for(&clients[0], &["t"]), ErrorCode::UnknownMemberId);
-    assert_eq!(test.topics_with_offsets(), ["t"], "the group begins the new topic at 0");
-    let mut clients = vec![Client::new(); 2];
-    test.join_all(&mut clients);
-    test.sync_all(&clients);
+    assert_eq!((test.state(), test.topics_with_offsets()), (State::Stable, Vec::new()));
     test.commit_for(&clients[0], &["t"]);
     test.change_trash(|step| step.delete(new).undelete(new, "aside").undelete(old, "t"));
     assert_eq!(test.topics_with_offsets(), ["aside", "t"]);
@@ -255,43 +251,66 @@ fn a_coordinator_that_has_missed_both_the_deletion_and_the_undelete_fences_too()
         TrashStep::new(&test.image, test.wall()).delete(topic).undelete(topic, "t").finish().0.into();
     test.fail_over();
     assert_eq!(test.try_commit_for(&clients[0], &["t"]), ErrorCode::CoordinatorLoadInProgress);
+    assert!(!test.has_rejoined(topic));
     test.advance(0);
     assert_eq!(test.try_commit_for(&clients[0], &["t"]), ErrorCode::UnknownMemberId);
     test.advance(50_000);
     assert_eq!((test.state(), test.topics_with_offsets()), (State::Empty, vec!["t".to_owned()]));
 }
 
-#[test]
-fn a_group_begins_a_new_topic_at_zero_although_a_stale_commit_comes_first() {
-    let [old, new, newer] = [1, 2, 3].map(|number| TopicId([number; 16]));
-    let (mut test, clients) = stable_group(1);
+/// A group of `count` members that a swap has just fenced, and the undeleted topic.
+fn swapped_group(count: usize) -> (TestShard, TopicId) {
+    let [old, new] = [1, 2].map(|number| TopicId([number; 16]));
+    let (mut test, clients) = stable_group(count);
     test.commit_for(&clients[0], &["t"]);
-    test.change_trash(|step| step.delete(old));
-    let fence = GroupRequest::Fence(GROUP.into(), clients[0].id.as_str().into(), vec![new]);
-    assert_eq!(test.call(fence.clone()), GroupResponse::HasMember(false), "the handler's metadata is ahead");
-    test.image = TrashStep::new(&test.image, test.wall()).create(new, "t").finish().0.into();
-    assert_eq!(test.call(fence), GroupResponse::HasMember(true));
-    test.advance(0);
-    assert_eq!(test.topics_with_offsets(), ["t"]);
-    test.change_trash(|step| step.delete(new).create(newer, "t"));
-    assert_eq!(test.topics_with_offsets(), ["t"], "its members have not joined again yet");
+    test.change_trash(|step| step.delete(old).create(new, "t"));
+    test.change_trash(|step| step.delete(new).undelete(old, "t"));
+    (test, old)
 }
 
 #[test]
-fn an_empty_group_begins_a_new_topic_at_zero_only_if_it_ran_at_the_deletion() {
-    let [old, new] = [1, 2].map(|number| TopicId([number; 16]));
-    for is_running in [true, false] {
-        let (mut test, clients) = stable_group(1);
-        test.commit_for(&clients[0], &["t"]);
-        test.advance(1);
-        if !is_running {
-            test.call(clients[0].leave());
+fn reads_wait_for_every_fenced_member_but_not_for_ever() {
+    for returning in [1, 2] {
+        let (mut test, topic) = swapped_group(2);
+        let mut clients = vec![Client::new(); returning];
+        test.join_all(&mut clients);
+        assert!(!test.has_rejoined(topic));
+        test.sync_all(&clients);
+        test.advance(100);
+        assert_eq!(test.has_rejoined(topic), returning == 2);
+        test.advance(45_000);
+        assert!(test.has_rejoined(topic));
+        assert!(
+            !test.shard.has_rejoined(&test.image, topic, test.wall()),
+            "it does not know a later undelete"
+        );
+    }
+}
+
+#[test]
+fn a_client_that_keeps_its_positions_gets_one_empty_assignment() {
+    for fails_over in [false, true] {
+        let (mut test, topic) = swapped_group(1);
+        let mut clients = [Client::new()];
+        let rejoin = |test: &mut TestShard, clients: &mut [Client]| {
+            test.join_all(clients);
+            let GroupRequest::Sync(mut caller, request) = clients[0].sync(&[&clients[0].id]) else {
+                unreachable!()
+            };
+            caller.keeps_positions = true;
+            sync_response(Some(test.call(GroupRequest::Sync(caller, request)))).assignment
+        };
+        assert_eq!(rejoin(&mut test, &mut clients)[..], [0; 10]);
+        if fails_over {
+            test.fail_over();
         }
-        test.change_trash(|step| step.delete(old));
-        test.advance(2 * i64::from(SESSION_MS));
-        test.fail_over();
-        assert_eq!(test.state(), State::Empty);
-        test.change_trash(|step| step.create(new, "t"));
-        assert_eq!(test.topics_with_offsets().len(), usize::from(is_running));
+        assert!(!test.has_rejoined(topic));
+        for _ in 0..5 {
+            test.call(clients[0].heartbeat());
+            test.advance(2_000);
+        }
+        assert!(test.has_rejoined(topic));
+        assert_eq!(error_of(&test.call(clients[0].heartbeat())), ErrorCode::RebalanceInProgress);
+        assert_eq!(rejoin(&mut test, &mut clients), clients[0].id.as_bytes());
     }
 }

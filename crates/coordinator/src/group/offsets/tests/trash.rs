@@ -127,36 +127,55 @@ fn a_consumer_group_is_fenced_only_if_it_subscribes_to_the_topic() {
         };
         let epoch = beat(&mut test, 0).member_epoch;
         test.change_trash(|step| step.delete(id(1)).create(id(2), "t"));
-        assert_eq!(test.all_offsets(), Vec::from_iter((subscribed == "t").then(|| ("t".to_owned(), 0, 0))));
-        let written = test.log.len();
-        let repeated = TopicChanges { created: [id(2)].into(), ..TopicChanges::default() };
-        test.change_topics((*test.image).clone(), &repeated);
-        test.advance(0);
-        assert_eq!(test.log.len(), written, "a creation that is reported again changes nothing");
-        assert!(test.shard.has_member(GROUP, "m"), "it has no partition of the deleted topic");
+        assert_eq!(test.all_offsets(), []);
+        assert!(test.shard.has_member(GROUP, "m"));
         test.change_trash(|step| step.delete(id(2)).undelete(id(1), "t"));
         assert_eq!(beat(&mut test, epoch).error_code, expected.code());
         assert_eq!(test.fetch(true), Ok(100));
+        test.advance(30_000);
+        assert_eq!(test.has_rejoined(id(1)), subscribed != "t");
+        beat(&mut test, 0);
+        test.advance(100);
+        assert!(test.has_rejoined(id(1)));
+    }
+}
+
+/// Commits a consumer's position in the topic that has the name `t`.
+fn commit_position(test: &mut TestShard, offset: i64, leader_epoch: i32) -> ErrorCode {
+    let mut request = commit_request("t", &[(0, offset)]);
+    request.topics[0].topic_id = TopicId::ZERO.into();
+    request.topics[0].partitions[0].committed_leader_epoch = leader_epoch;
+    test.send_commit(9, request)[0]
+}
+
+#[test]
+fn a_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch() {
+    for (leader_epoch, restored) in [(0, 120), (1, 100), (-1, 100)] {
+        let mut test = TestShard::new(GroupConfig::default());
+        test.change_trash(|step| step.delete(id(1)).purge(id(1)).create(id(2), "t"));
+        commit_position(&mut test, 100, 0);
+        test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
+        for offset in [110, 120] {
+            assert_eq!(commit_position(&mut test, offset, leader_epoch), ErrorCode::None);
+        }
+        assert_eq!(test.all_offsets(), [("t".to_owned(), 0, 120)], "as in Kafka");
+        test.change_trash(|step| step.delete(id(3)).undelete(id(2), "t"));
+        assert_eq!(test.all_offsets(), [("t".to_owned(), 0, restored)]);
     }
 }
 
 #[test]
-fn a_regular_expression_counts_for_a_new_topic_before_it_is_resolved() {
-    for regex in ["t.*", "other.*"] {
-        let mut test = group_at_100();
-        test.change_trash(|step| step.delete(id(1)));
-        let request = ConsumerGroupHeartbeatRequest {
-            group_id: GROUP.into(),
-            member_id: "m".into(),
-            rebalance_timeout_ms: 60_000,
-            subscribed_topic_regex: Some(regex.into()),
-            topic_partitions: Some(Vec::new()),
-            ..ConsumerGroupHeartbeatRequest::default()
-        };
-        test.call(GroupRequest::ConsumerHeartbeat(caller(1), request));
-        test.change_trash(|step| step.create(id(2), "t"));
-        assert_eq!(test.all_offsets(), Vec::from_iter((regex == "t.*").then(|| ("t".to_owned(), 0, 0))));
-    }
+fn only_an_administrator_lowers_an_offset_that_a_swap_has_restored() {
+    let mut test = group_at_100();
+    test.change_trash(|step| step.delete(id(1)).create(id(2), "t"));
+    test.change_trash(|step| step.delete(id(2)).undelete(id(1), "t"));
+    test.advance(1_000);
+    test.fail_over();
+    assert_eq!(commit_position(&mut test, 5, 1), ErrorCode::RebalanceInProgress);
+    assert_eq!(test.commit_by_name(Some(PRODUCER), "t", (0, 5)), ErrorCode::UnknownMemberId);
+    assert_eq!(test.fetch(true), Ok(100));
+    assert_eq!(commit_position(&mut test, 50, -1), ErrorCode::None);
+    assert_eq!(commit_position(&mut test, 5, 0), ErrorCode::None, "the offset is no longer the restored one");
 }
 
 const NAMES: [&str; 3] = ["t", "u", "v"];

@@ -40,7 +40,7 @@ impl Handler for AlterShareGroupOffsetsHandler {
             match changed.await {
                 Ok(codes) => {
                     for topic in &mut topics {
-                        let Some(code) = codes.get(&TopicId::from(topic.topic_id)) else { continue };
+                        let Some(code) = codes.get(&image.stored_id(topic.topic_id.into())) else { continue };
                         for partition in
                             topic.partitions.iter_mut().filter(|partition| partition.error_code == 0)
                         {
@@ -77,7 +77,7 @@ fn check_topic(image: &MetadataImage, asked: AskedTopic, offsets: &mut StartOffs
     };
     let partitions =
         asked.partitions.iter().map(|asked| result(asked.partition_index, check(asked))).collect();
-    let topic_id = known.map_or(TopicId::ZERO, |topic| topic.id).into();
+    let topic_id = known.map_or(TopicId::ZERO, |topic| image.public_id(topic.id)).into();
     Topic { topic_name: asked.topic_name, topic_id, partitions }
 }
 

@@ -37,7 +37,8 @@ impl Handler for DeleteShareGroupOffsetsHandler {
             match changed.await {
                 Ok(codes) => {
                     for (name, id) in asked {
-                        response.responses.push(result(name, id, id.and_then(|id| codes.get(&id).copied())));
+                        let code = id.and_then(|id| codes.get(&id).copied());
+                        response.responses.push(result(name, id.map(|id| image.public_id(id)), code));
                     }
                 }
                 Err(error) => {

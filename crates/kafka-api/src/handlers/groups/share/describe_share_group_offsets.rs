@@ -72,7 +72,7 @@ async fn describe(
         let id = topic(&image, &topic_name).map_or(TopicId::ZERO, |topic| topic.id);
         let partitions =
             partitions.into_iter().map(|index| partition(index, offsets.get(&(id, PartitionId(index)))));
-        Topic { topic_name, topic_id: id.into(), partitions: partitions.collect() }
+        Topic { topic_name, topic_id: image.public_id(id).into(), partitions: partitions.collect() }
     });
     Ok(topics.collect())
 }

@@ -14,6 +14,8 @@ use klamm_protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffse
 use klamm_protocol::{ErrorCode, Records};
 use klamm_security::Operation;
 use klamm_types::{BrokerId, Offset, TopicId};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::authorization::AccessCheck;
@@ -85,6 +87,8 @@ pub(super) struct Target {
     found: Result<(PartitionHandle, ChangeWatch), ErrorCode>,
     /// Set if the consumer had all records at the last read.
     at_end: Option<Bounds>,
+    /// Whether the request arrived during the read pause after an undelete. Its offset may be from another topic.
+    is_paused: bool,
 }
 
 /// The offsets of a partition, as a response has them.
@@ -203,7 +207,8 @@ impl Search {
                     let watch = self.changes.watch(key, &partition);
                     (partition, watch)
                 });
-            Target { topic: id, found, at_end: None }
+            let is_paused = id.is_some_and(|id| self.plane.pauses_reads(&image, id));
+            Target { topic: id, found, at_end: None, is_paused }
         };
         self.targets.extend(selections.iter().map(target));
         self.selections.extend(selections);
@@ -229,9 +234,38 @@ impl Search {
         self.session.set_idle(idle.filter_map(|target| Some(target.found.ok()?.1)));
     }
 
+    /// The first look of a request, which is the one that may have to read the disk.
+    ///
+    /// # Errors
+    /// The permits of that disk, if none is free.
+    pub(super) fn look_first(&mut self, max_wait: Duration) -> Result<Found, Arc<Semaphore>> {
+        let permits = self.selections.iter().zip(&self.targets).find_map(|((_, selection), target)| {
+            target.found.as_ref().ok()?.0.read_permits(Offset(selection.fetch_offset))
+        });
+        let _permit =
+            permits.map(|permits| Arc::clone(&permits).try_acquire_owned().or(Err(permits))).transpose()?;
+        Ok(self.look(max_wait, Duration::ZERO))
+    }
+
+    /// Looks once there is a permit; `None` after a panic. A task of its own does this, because a connection whose
+    /// client does not read stops polling, and would keep the permit.
+    pub(super) async fn look_in_turn(
+        mut self,
+        permits: Arc<Semaphore>,
+        max_wait: Duration,
+    ) -> Option<(Self, Found)> {
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let _permit = permits.acquire().await;
+            let found = self.look(max_wait, max_wait);
+            (self, found)
+        });
+        task.join_next().await?.ok()
+    }
+
     /// Finds what the request would return after it has `waited`. Before a response without records, it reads all
     /// partitions, since some errors wake no watch.
-    pub(super) fn look(&mut self, max_wait: Duration, waited: Duration) -> Found {
+    fn look(&mut self, max_wait: Duration, waited: Duration) -> Found {
         let is_complete =
             self.targets.len() == self.len() && self.targets.iter().all(|target| target.at_end.is_none());
         let found = self.look_at_changed();
@@ -262,10 +296,13 @@ impl Search {
                 (Ok((_, watch)), Some(bounds)) if !watch.has_changed() => {
                     Look::without_records(self.describe_bounds(key.partition, bounds))
                 }
+                (Ok((partition, _)), _) if target.is_paused => {
+                    Look::without_records(self.describe_offsets(partition, key.partition, selection, None))
+                }
                 (Ok((partition, _)), _) => self.look_at(partition, key.partition, selection, room),
                 (Err(code), _) => Look::without_records(super::rejection(key.partition, *code)),
             };
-            target.at_end = look.at_end(selection.fetch_offset);
+            target.at_end = look.at_end(selection.fetch_offset).filter(|_| !target.is_paused);
             found.is_final |= look.redirects();
             let Look { data, records, awaits_store } = look;
             found.bytes = found.bytes.saturating_add(records.as_ref().map_or(0, RecordSlice::size));
@@ -320,13 +357,7 @@ impl Search {
         if closer.is_some() || (is_full && is_within(&partition.bounds(), selection.fetch_offset)) {
             // The consumer should use another replica, or the response is full: return the partition's offsets, but
             // no records.
-            return Look::without_records(match partition.check_serving(epoch, self.limits.from) {
-                Ok(()) => PartitionData {
-                    preferred_read_replica: closer.map_or(-1, |broker| broker.0),
-                    ..offsets_only()
-                },
-                Err(error) => super::rejection(index, not_serving_code(&error)),
-            });
+            return Look::without_records(self.describe_offsets(partition, index, selection, closer));
         }
         let wanted = usize::try_from(selection.bytes_max).unwrap_or(0);
         let request = ReadRequest {
@@ -349,6 +380,23 @@ impl Search {
                 let data = super::rejection(index, read_code(&error));
                 Look { data, records: None, awaits_store: matches!(error, ReadFailure::Store(_)) }
             }
+        }
+    }
+
+    /// The partition's offsets without records, if this replica may serve the consumer.
+    fn describe_offsets(
+        &self,
+        partition: &PartitionHandle,
+        index: i32,
+        selection: &PartitionFetch,
+        closer: Option<BrokerId>,
+    ) -> PartitionData {
+        match partition.check_serving(known_epoch(selection.current_leader_epoch), self.limits.from) {
+            Ok(()) => PartitionData {
+                preferred_read_replica: closer.map_or(-1, |broker| broker.0),
+                ..self.describe(index, &PartitionRead { outcome: partition.bounds(), diverging: None })
+            },
+            Err(error) => super::rejection(index, not_serving_code(&error)),
         }
     }
 

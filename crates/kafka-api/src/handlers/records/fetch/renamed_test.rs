@@ -1,15 +1,15 @@
-//! Consumers of a topic that has got another name, and has kept its id.
+//! Consumers of a topic that an undelete has brought back or renamed.
 
-use klamm_protocol::ApiKey;
+use klamm_metadata::{ClusterStateKey, Undeletion};
+use klamm_types::LeaderEpoch;
 
 use super::*;
-use crate::handlers::cluster::api_versions::FeatureSource as _;
-use crate::handlers::cluster::features::ClusterFeatures;
+use crate::fixtures::broker::wall;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renamed_topic_names_no_leader_so_that_its_consumers_look_the_name_up_again() {
+async fn a_topic_that_0_5_has_renamed_names_no_leader() {
     let test = TestBroker::new().await;
-    test.learn(&test.plane.image().records_of_renaming(topic_id(1))).await;
+    test.learn(&[ClusterStateKey::Renamed.record(topic_id(1), Some("true".to_owned()))]).await;
     let response = ask(&test, LATEST, request(vec![wanted(2, 0)])).await;
     let answer = &answers(&response)[0];
     assert_eq!(code(answer), ErrorCode::NotLeaderOrFollower);
@@ -18,28 +18,38 @@ async fn a_renamed_topic_names_no_leader_so_that_its_consumers_look_the_name_up_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn librdkafka_reconnects_and_gets_a_version_with_names() {
+async fn a_renamed_topic_is_read_only_by_its_new_id() {
     let test = TestBroker::new().await;
-    let handler = FetchHandler::new(test.plane.clone());
-    let features = ClusterFeatures::new(test.plane.cluster.clone(), Vec::new());
-    let is_sent_away = async |software, version| {
-        let context = context::<FetchRequest>(version);
-        context.software.set(software, "1");
-        let is_limited = features.version_limits(&context.software).contains(&(ApiKey::Fetch, 12));
-        let response = outcome(handler.handle(context, request(vec![wanted(0, 0)]))).await;
-        let is_closed = matches!(response, Response::CloseConnection);
-        assert_eq!(is_closed, is_limited && version > 12, "{software} with version {version}");
-        is_closed
+    append(&test, 0, &["a"]).await;
+    let public = test.change_public_id().await;
+    let mut by_id = request(vec![wanted(0, 0)]);
+    let response = ask(&test, LATEST, by_id.clone()).await;
+    assert_eq!(Vec::from_iter(answers(&response).iter().map(code)), [ErrorCode::UnknownTopicId]);
+    by_id.topics[0].topic_id = public;
+    let response = ask(&test, LATEST, by_id).await;
+    assert_eq!(response.responses[0].topic_id, public);
+    assert_eq!(Vec::from_iter(answers(&response).iter().map(offsets)), [[0]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_topic_returns_neither_records_nor_errors_about_offsets() {
+    let test = TestBroker::new().await;
+    append(&test, 0, &["a"]).await;
+    let read = async || {
+        let response = ask(&test, LATEST, request(vec![wanted(0, 0), wanted(1, 99)])).await;
+        Vec::from_iter(answers(&response).iter().map(|answer| (code(answer), offsets(answer).len())))
     };
-    assert!(!is_sent_away("librdkafka", LATEST).await);
-    test.learn(&test.plane.image().records_of_renaming(topic_id(1))).await;
-    for software in ["librdkafka", "confluent-kafka-go", "node-rdkafka"] {
-        assert!(is_sent_away(software, LATEST).await);
-        assert!(!is_sent_away(software, 12).await);
-    }
-    assert!(!is_sent_away("apache-kafka-java", LATEST).await);
-    test.learn(&[klamm_metadata::MetadataRecord::TopicDeleted { id: topic_id(1) }]).await;
-    assert!(!is_sent_away("librdkafka", LATEST).await);
+    let served = [(ErrorCode::None, 1), (ErrorCode::OffsetOutOfRange, 0)];
+    let recent =
+        Undeletion { at: wall(), name_was_reused: true, leader_epoch: LeaderEpoch(0), retention_pause: None };
+    let overdue = Undeletion { at: recent.at.plus_millis(-Undeletion::READ_PAUSE_MS_MAX), ..recent };
+    test.learn(&[overdue.record(topic_id(1))]).await;
+    assert_eq!(read().await, served);
+    test.learn(&[recent.record(topic_id(1))]).await;
+    test.plane.read_pauses.end(topic_id(1), overdue);
+    assert_eq!(read().await, [(ErrorCode::None, 0); 2]);
+    test.plane.read_pauses.end(topic_id(1), recent);
+    assert_eq!(read().await, served);
 }
 
 #[tokio::test(flavor = "multi_thread")]

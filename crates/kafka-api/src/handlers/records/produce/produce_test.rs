@@ -8,13 +8,10 @@ use klamm_types::{
 };
 
 use super::*;
-use crate::dispatch::context::ClientSoftware;
 use crate::fixtures::broker::{TestBroker, append, batch, compressed, context, outcome, stamped, wall};
 use crate::fixtures::cluster::topic_id;
 use crate::fixtures::malformed::malformed_batches;
 use crate::fixtures::transactions::NoTransactions;
-use crate::handlers::cluster::api_versions::FeatureSource as _;
-use crate::handlers::cluster::features::ClusterFeatures;
 
 fn data(index: i32, records: Bytes) -> PartitionProduceData {
     PartitionProduceData { index, records: Some(records.into()) }
@@ -316,24 +313,33 @@ async fn an_idempotent_producer_appends_each_batch_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renamed_topic_takes_records_only_by_its_name() {
+async fn a_renamed_topic_takes_no_records_by_its_old_id() {
     let test = TestBroker::new().await;
-    test.learn(&test.plane.image().records_of_renaming(topic_id(1))).await;
-    let mut by_id = request(-1, vec![data(0, batch(&["a"]))]);
-    by_id.topic_data[0].topic_id = topic_id(1).into();
-    let refused = ask(&test, BY_ID_SINCE, by_id.clone()).await;
-    assert_eq!(code(&refused.responses[0].partition_responses[0]), ErrorCode::UnknownTopicId);
-    let context = context::<ProduceRequest>(BY_ID_SINCE);
-    context.software.set("apache-kafka-java", "4.4.0");
+    let public = test.change_public_id().await;
+    for (id, expected) in [(topic_id(1).into(), ErrorCode::UnknownTopicId), (public, ErrorCode::None)] {
+        let mut by_id = request(-1, vec![data(0, batch(&["a"]))]);
+        by_id.topic_data[0].topic_id = id;
+        let response = &ask(&test, BY_ID_SINCE, by_id).await.responses[0];
+        assert_eq!((response.topic_id, code(&response.partition_responses[0])), (id, expected));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_0_5_has_renamed_closes_only_older_connections() {
+    let test = TestBroker::new().await;
+    undelete(&test).await;
+    test.learn(&[ClusterStateKey::Renamed.record(topic_id(1), Some("true".to_owned()))]).await;
     let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
-    let pending = handler.handle(context, by_id);
-    assert!(pending.waits_for_order());
-    assert!(matches!(outcome(pending).await, Response::CloseConnection));
-    let features = ClusterFeatures::new(test.plane.cluster.clone(), Vec::new());
-    let limits =
-        features.version_limits(&ClientSoftware::default()).iter().map(|(key, max)| (key.code(), *max));
-    assert_eq!(Vec::from_iter(limits), [(0, BY_ID_SINCE - 1), (28, 5)]);
-    assert_eq!(produce(&test, batch(&["a"])).await.base_offset, 0);
+    for (connected_at, is_closed) in [(Timestamp(0), true), (wall(), false)] {
+        let mut by_id = request(-1, vec![data(0, batch(&["a"]))]);
+        by_id.topic_data[0].topic_id = topic_id(1).into();
+        let context = RequestContext { connected_at, ..context::<ProduceRequest>(BY_ID_SINCE) };
+        assert_eq!(
+            matches!(outcome(handler.handle(context, by_id)).await, Response::CloseConnection),
+            is_closed
+        );
+    }
+    assert_eq!(test.partition(0).log().log_end_offset(), Offset(1));
 }
 
 /// Aborts the transaction of [`sequenced`].
@@ -625,4 +631,18 @@ async fn a_producer_that_is_not_known_begins_with_any_sequence() {
     assert_eq!(ask(sequenced(0, 8, false)).await, ErrorCode::NotEnoughReplicas);
     assert_eq!(ask(sequenced(0, 6, false)).await, ErrorCode::None);
     assert_eq!(ask(sequenced(0, 8, false)).await, ErrorCode::None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_oversized_request_fails_only_the_batches_that_can_never_fit() {
+    let test = TestBroker::new().await;
+    let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
+    for (len, expected) in [(2_000, ErrorCode::MessageTooLarge), (10, ErrorCode::NotEnoughReplicas)] {
+        let header = batch(&[&"x".repeat(len)]).slice(..klamm_record::HEADER_LEN);
+        let context = RequestContext { oversized: Some(1_000), ..context::<ProduceRequest>(12) };
+        let answer = outcome(handler.handle(context, request(-1, vec![data(0, header)]))).await;
+        let Response::Message(response) = answer else { panic!("{answer:?}") };
+        assert_eq!(code(&response.responses[0].partition_responses[0]), expected);
+    }
+    assert!(stored(&test, 0).is_empty());
 }

@@ -36,10 +36,8 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(120);
 const HALF_RANGE: i32 = 1 << 30;
 
 /// Whether a batch is resent with the same sequence after `code`. This is so if the code is retriable, and if the
-/// batch is too large but can be split, provided that the client does that. Java's client and kafka-python do,
-/// and old versions of Java's give no name. librdkafka gives the batch up, and must learn of the gap at once.
-pub(crate) fn comes_again(code: ErrorCode, batch: Sequenced, client: Option<&str>) -> bool {
-    let splits = matches!(client, None | Some("apache-kafka-java" | "kafka-python"));
+/// batch is too large but can be split, provided that the client `splits` batches.
+pub(crate) fn comes_again(code: ErrorCode, batch: Sequenced, splits: bool) -> bool {
     code.is_retriable() || (code == ErrorCode::MessageTooLarge && batch.can_be_split && splits)
 }
 
@@ -316,11 +314,11 @@ mod tests {
     #[test]
     fn a_record_that_is_too_large_alone_does_not_come_again() {
         let of = |records: u8| Sequenced { can_be_split: records > 1, ..sequenced(0) };
-        assert!(comes_again(ErrorCode::MessageTooLarge, of(2), Some("apache-kafka-java")));
-        assert!(!comes_again(ErrorCode::MessageTooLarge, of(1), Some("apache-kafka-java")));
-        assert!(!comes_again(ErrorCode::MessageTooLarge, of(2), Some("librdkafka")));
-        assert!(comes_again(ErrorCode::CorruptMessage, of(1), Some("apache-kafka-java")));
-        assert!(!comes_again(ErrorCode::InvalidRecord, of(2), Some("apache-kafka-java")));
+        assert!(comes_again(ErrorCode::MessageTooLarge, of(2), true));
+        assert!(!comes_again(ErrorCode::MessageTooLarge, of(1), true));
+        assert!(!comes_again(ErrorCode::MessageTooLarge, of(2), false));
+        assert!(comes_again(ErrorCode::CorruptMessage, of(1), true));
+        assert!(!comes_again(ErrorCode::InvalidRecord, of(2), true));
     }
 
     #[test]

@@ -20,6 +20,7 @@ use klamm_protocol::messages::share_fetch_response::{
 };
 use klamm_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use klamm_protocol::{ErrorCode, Payload, Records, VersionRange};
+use klamm_types::TopicId;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -64,6 +65,8 @@ struct Responder {
     listener: Arc<str>,
     member: Arc<ShareMember>,
     results: BTreeMap<TopicIdPartition, PartitionData>,
+    /// The ids that the client has used for renamed topics, by their stored ids.
+    public_ids: BTreeMap<TopicId, TopicId>,
 }
 
 impl Handler for ShareFetchHandler {
@@ -125,20 +128,6 @@ fn reject(
     })
 }
 
-/// Removes and returns the partitions of renamed topics, if the client has to look their ids up again.
-fn take_renamed(check: &PartitionCheck<'_>, partitions: &mut Vec<TopicIdPartition>) -> Vec<TopicIdPartition> {
-    let PartitionCheck { image, context, .. } = check;
-    if !context.software.is_java() {
-        return Vec::new();
-    }
-    let renamed = partitions.iter().filter(|(topic, _)| image.is_renamed(*topic));
-    let renamed_at = renamed.filter_map(|(topic, _)| Some(image.undeletion(*topic)?.at)).max();
-    if !renamed_at.is_some_and(|at| context.positions.refuses_renamed(at)) {
-        return Vec::new();
-    }
-    partitions.extract_if(.., |(topic, _)| image.is_renamed(*topic)).collect()
-}
-
 impl ShareFetchHandler {
     fn accept(&self, context: &RequestContext, mut request: ShareFetchRequest) -> Result<Accepted, ApiError> {
         let shares = &self.0;
@@ -156,6 +145,7 @@ impl ShareFetchHandler {
             listener: Arc::clone(&context.listener),
             member: Arc::clone(&member),
             results: BTreeMap::new(),
+            public_ids: BTreeMap::new(),
         };
         named.keys().for_each(|partition| _ = responder.result_of(*partition));
         let mut check = PartitionCheck::new(&shares.cluster, context);
@@ -174,9 +164,6 @@ impl ShareFetchHandler {
             shares.sessions.close(&key, context.connection);
             return Err(invalid("the share session has more than 1000 partitions that do not exist"));
         }
-        for partition in take_renamed(&check, &mut partitions) {
-            responder.fail(partition, ApiError::plain(ErrorCode::UnknownTopicId));
-        }
         let acknowledged = Acknowledged::apply(&member, &named, request.is_renew_ack, &mut check);
         if epoch == CLOSE_EPOCH {
             shares.sessions.close(&key, context.connection);
@@ -185,6 +172,10 @@ impl ShareFetchHandler {
             // The partitions take turns at being first.
             let first = epoch.unsigned_abs() as usize % partitions.len();
             partitions.rotate_left(first);
+            for (id, _) in &mut partitions {
+                let public = std::mem::replace(id, check.image.stored_id(*id));
+                responder.public_ids.extend((public != *id).then_some((*id, public)));
+            }
             member.fetch(&partitions, limits)
         });
         Ok(Accepted { responder, acknowledged, fetch, interruption })
@@ -201,9 +192,11 @@ impl ShareFetchHandler {
         let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| partition_key(topic.topic_id, *partition))
         });
+        let image = self.0.cluster.metadata.image();
         let stepped = self.0.sessions.step(context, key, epoch, |session| {
             session.partitions.extend(named.keys());
-            session.member.forget(forgotten.filter(|partition| session.partitions.remove(partition)));
+            let forgotten = forgotten.filter(|partition| session.partitions.remove(partition));
+            session.member.forget(forgotten.map(|(id, number)| (image.stored_id(id), number)));
             let partitions = session.partitions.iter().copied().filter(|_| epoch != CLOSE_EPOCH).collect();
             Stepped { member: Arc::clone(&session.member), partitions, interruption: session.interruption() }
         });
@@ -273,7 +266,8 @@ impl Responder {
             data.acknowledge_error_message = error.message;
         }
         let mut files = FilePayloads::default();
-        for (partition, outcome) in fetched {
+        for ((id, number), outcome) in fetched {
+            let partition = (self.public_ids.get(&id).copied().unwrap_or(id), number);
             match outcome {
                 Ok(records) => {
                     let acquired = records.acquired.iter().map(|range| AcquiredRecords {
