@@ -137,7 +137,12 @@ impl VoterRecovery {
             self.wait_for(names);
             tokio::time::sleep(pauses.next_pause()).await;
             let quorum = self.transport.identity.quorum().get();
-            others.extend(self.ask_all(&silent).await);
+            // The voters that have responded are asked again, since they may have removed a silent one meanwhile.
+            let responders = others
+                .iter()
+                .filter_map(|(id, memory)| Some((*id, memory.membership.as_ref()?.get_node(id)?.clone())));
+            let asked = responders.chain(silent).collect();
+            others.extend(self.ask_all(&asked).await);
             if quorum.is_some() && quorum != self.transport.identity.quorum().get() {
                 // This node has switched to a quorum that replaces its own. The responses so far may be from
                 // before the other voters switched, so they are requested again.
@@ -319,7 +324,8 @@ impl VoterRecovery {
             match decide(self.this, &self.founders, &own, &others) {
                 Decision::Ask(silent) => {
                     let answers = self.ask_all(&silent).await;
-                    if answers.len() < silent.len() {
+                    // Any response may show that the silent voters have been removed.
+                    if answers.is_empty() {
                         return Ok(None);
                     }
                     others.extend(answers);

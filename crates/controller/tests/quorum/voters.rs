@@ -248,3 +248,18 @@ fn auto_join_replaces_no_voter_and_shortens_no_recovery() {
     let ports: Vec<_> = cluster.describe().voters.iter().map(|voter| voter.port).collect();
     assert_eq!(ports, [1, 2, 3, 4].map(|id| u32::from(cluster.addresses[&id].port)));
 }
+
+#[test]
+fn a_recovering_voter_stops_waiting_for_a_removed_one() {
+    let mut cluster = Cluster::start(5);
+    cluster.synchronize(&[1, 2, 3, 4, 5]);
+    cluster.kill(4);
+    cluster.kill(5);
+    cluster.disks.insert(4, disk());
+    cluster.start_node(4);
+    cluster.wait_for(4, |status| matches!(&status.awaited[..], [only] if only.starts_with("5@")));
+    cluster.synchronize(&[1, 2, 3]);
+    assert_eq!(cluster.remove_voter(5, [0; 16]), None);
+    cluster.wait_for(4, |status| status.awaited.is_empty() && status.knows_quorum);
+    cluster.wait_for_vote(4);
+}
