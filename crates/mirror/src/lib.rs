@@ -18,7 +18,7 @@
 //! | `copier` | the state machine that decides what to fetch and append; `run` carries that out |
 //! | `keys` | finds the tombstones that a compacted copy has missed |
 //! | `topics`, `settings`, `clients` | copy everything that is not a record |
-//! | `comparison`, `status`, `verify`, `repair`, `stop`, `back` | the other commands |
+//! | `comparison`, `status`, `verify`, `repair`, `new_copy`, `stop`, `back` | the other commands |
 //!
 //! `cli` is not optimised, and an `async fn` is compiled in the crate that awaits it. So public functions
 //! return a boxed future.
@@ -33,6 +33,7 @@ mod item;
 mod keys;
 mod mirror;
 mod monitor;
+mod new_copy;
 mod notes;
 mod problem;
 mod reader;
@@ -52,10 +53,10 @@ mod verify;
 pub use back::{BackError, BackPartition};
 pub use clients::GroupOffset;
 pub use comparison::Comparison;
-pub use cutover::NewCopy;
 pub use item::{Item, ItemState};
 pub use mirror::{Mirror, MirrorError};
 pub use monitor::{Monitor, Pace, Totals};
+pub use new_copy::NewCopy;
 pub use problem::Problem;
 pub use repair::{Beginning, Repair, RepairError};
 pub use run::RunOptions;
