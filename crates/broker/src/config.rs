@@ -27,11 +27,17 @@ pub struct BrokerConfig {
     pub recovery_threads_per_dir: usize,
     /// How many logs of one directory are flushed at once, from 1.
     pub flush_threads_per_dir: usize,
+    /// How far appends may run ahead of each disk before their producers are slowed down.
+    pub disk_backlog_bytes: u64,
     /// How many files of logs may be open.
     pub open_files_max: usize,
     /// The memory for records on their way to and from all other brokers, in bytes. Each of these brokers takes
-    /// at least 6 MiB, and with `None` up to 21 MiB.
+    /// at least 1.5 MiB, and with `None` up to 21 MiB.
     pub replication_buffer_bytes: Option<usize>,
+    /// `socket.request.max.bytes`.
+    pub request_bytes_max: u32,
+    /// The largest batch that the node has memory for, also after recompression. It caps `max.message.bytes`.
+    pub batch_bytes_max: u32,
     /// The memory that the journals of all directories may take in a replay, in bytes.
     pub journal_memory_bytes: u64,
     /// `log.retention.check.interval.ms`, in milliseconds.
@@ -56,8 +62,11 @@ impl BrokerConfig {
             disk_hang_timeout_ms: Some(3_000),
             recovery_threads_per_dir: 2,
             flush_threads_per_dir: 16,
+            disk_backlog_bytes: 1 << 30,
             open_files_max: 8192,
             replication_buffer_bytes: None,
+            request_bytes_max: u32::MAX,
+            batch_bytes_max: u32::MAX,
             journal_memory_bytes: u64::MAX,
             retention_interval_ms: 300_000,
             checkpoint_interval_ms: 60_000,

@@ -14,6 +14,7 @@
 pub(crate) mod deadlines;
 pub(crate) mod file_payload;
 mod full_window;
+mod oversized;
 mod read_state;
 mod request_permits;
 pub(crate) mod request_reader;
@@ -47,7 +48,7 @@ use crate::errors::{CloseCause, RequestError};
 use crate::login::limits::LoginTracker;
 use crate::scheduling::accounts::ClientName;
 use crate::scheduling::client::Client;
-use crate::scheduling::pool::Permit;
+use crate::scheduling::pool::{Acquire, Permit};
 use crate::scheduling::write_window::PendingWrites;
 use crate::server::config::as_u64;
 use crate::server::live_transports::LiveTransport;
@@ -104,7 +105,7 @@ impl Connection {
         Self {
             login_deadline: peer.session.login_bytes_max().map(|_| now + login_time),
             login: LoginTracker::new(peer.address.ip()),
-            reader: RequestReader::new(server.config.request_bytes_max, &server.request_memory),
+            reader: RequestReader::new(&server),
             socket: server.transports.register(peer.connection, socket),
             receive_buffer: SocketBuffer::new(Direction::Receive, &server.receive_memory),
             send_buffer: SocketBuffer::new(Direction::Send, &server.send_memory),
@@ -193,11 +194,12 @@ impl Connection {
     /// Whether the limits allow further requests.
     fn may_read(&self) -> bool {
         let config = &self.server.config;
-        self.closing.is_none()
-            // Other connections wait for the reserve, so the request that holds it is read to its end.
-            && (self.muted_until.is_none() || self.reader.is_on_reserve())
-            && self.responses.len() < config.requests_in_flight_max
-            && self.unsent.allows_more(as_u64(config.responses_queued_bytes_max))
+        // Other connections may wait for the memory of an admitted request, so it is read to its end.
+        self.reader.is_admitted()
+            || (self.closing.is_none()
+                && self.muted_until.is_none()
+                && self.responses.len() < config.requests_in_flight_max
+                && self.unsent.allows_more(as_u64(config.responses_queued_bytes_max)))
     }
 
     /// Whether ready responses may be passed to the writer: not while it holds too many unread bytes.
@@ -353,13 +355,10 @@ impl Connection {
         match ready {
             ReadReady::Readable(readable) => {
                 readable?;
-                let acquired = self.reader.acquire(self.client.path()).try_now();
-                if acquired.as_ref().map_or(true, Permit::is_on_reserve) {
-                    self.server.metrics.memory_waited();
-                }
-                match acquired {
+                match self.reader.acquire(self.client.path()).map(Acquire::try_now).transpose() {
                     Ok(permit) => self.read(permit),
                     Err(waiting) => {
+                        self.server.metrics.memory_waited();
                         self.read_state = ReadState::Memory(waiting, Instant::now());
                         Ok(())
                     }
@@ -369,7 +368,7 @@ impl Connection {
                 self.client.on_waited(waited);
                 let ReadState::Permit(waiting, _) = std::mem::replace(&mut self.read_state, ReadState::Bytes)
                 else {
-                    return self.read(permit);
+                    return self.read(Some(permit));
                 };
                 let request = self.permits.resume(&self.server, *waiting, permit);
                 self.dispatch_or_wait(request);
@@ -382,7 +381,7 @@ impl Connection {
         }
     }
 
-    fn read(&mut self, permit: Permit) -> Result<(), CloseCause> {
+    fn read(&mut self, permit: Option<Permit>) -> Result<(), CloseCause> {
         match self.reader.read(&self.socket, permit, self.window.is_pipelining())? {
             ReadOutcome::NotYet => Ok(()),
             ReadOutcome::End if self.reader.is_between_frames() => self.close(CloseCause::Client),
@@ -393,7 +392,7 @@ impl Connection {
                 let arriving = count.max(self.reader.declared_len());
                 self.receive_buffer.on_bytes(arriving, self.socket.socket(), &self.server.config);
                 self.last_active = now;
-                if let Some(window) = self.request_window.as_mut().filter(|_| !self.reader.is_on_reserve()) {
+                if let Some(window) = &mut self.request_window {
                     window.moved(now, count);
                 }
                 Ok(())
@@ -554,8 +553,9 @@ impl Connection {
         if is_over(self.idle_end()) {
             return Err(CloseCause::Idle);
         }
-        if is_over(self.reader.deadline()) {
-            self.reader.return_unfilled_memory();
+        // On a crowded broker, the request may be slow only because its connection gets few turns.
+        if self.reader.blocks_others(now) && !self.client.contention().is_crowded {
+            return Err(CloseCause::SlowRequest);
         }
         self.writes.expire(now);
         if is_over(self.buffer_end()) {

@@ -79,4 +79,4 @@ pub use reader::{Budget, Reader};
 pub use record::{RecordKey, RecordValue};
 pub use uuid::Uuid;
 pub use versions::VersionRange;
-pub use writer::{Encoded, Tags, Writer};
+pub use writer::{Encoded, EncodedItems, Tags, Writer};

@@ -186,7 +186,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The length of an array or byte field, `None` for null.
-    fn length(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
+    pub fn length(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         if flexible {
             let length = self.unsigned_varint()?;
             return Ok(length.checked_sub(1).map(|length| length as usize));

@@ -25,6 +25,16 @@ pub struct Writer {
     spliced_len: usize,
     framed: bool,
     errors: Vec<i16>,
+    next_array_end: Option<EncodedItems>,
+}
+
+/// Array elements that are already encoded. They take much less memory than their structures, and can share pieces.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EncodedItems {
+    pub count: usize,
+    pub pieces: Vec<Bytes>,
+    /// Their error codes other than 0.
+    pub errors: Vec<i16>,
 }
 
 /// The place of an open tagged section, from [`Writer::begin_tags`].
@@ -187,7 +197,7 @@ impl Writer {
     }
 
     /// The length of an array or byte field, `None` for null.
-    fn length(&mut self, flexible: bool, length: Option<usize>) -> Result<(), EncodeError> {
+    pub fn length(&mut self, flexible: bool, length: Option<usize>) -> Result<(), EncodeError> {
         let length = length.map_or(Ok(-1), length_i32)?;
         if flexible {
             // -1 becomes 0 and the greatest length 2^31, so nothing is lost.
@@ -290,8 +300,34 @@ impl Writer {
         items: Option<&[T]>,
         mut write: impl FnMut(&mut Self, &T) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        self.length(flexible, items.map(<[T]>::len))?;
-        items.unwrap_or_default().iter().try_for_each(|item| write(self, item))
+        let end = self.begin_array(flexible, items.map(<[T]>::len))?;
+        items.unwrap_or_default().iter().try_for_each(|item| write(self, item))?;
+        if let Some(end) = end {
+            self.encoded_items(end);
+        }
+        Ok(())
+    }
+
+    /// Appends `items` to the next array of structures or texts, which must not be null.
+    pub fn extend_next_array(&mut self, items: EncodedItems) {
+        self.next_array_end = Some(items);
+    }
+
+    fn begin_array(
+        &mut self,
+        flexible: bool,
+        len: Option<usize>,
+    ) -> Result<Option<EncodedItems>, EncodeError> {
+        let end = self.next_array_end.take();
+        self.length(flexible, len.map(|len| len + end.as_ref().map_or(0, |end| end.count)))?;
+        Ok(end)
+    }
+
+    fn encoded_items(&mut self, items: EncodedItems) {
+        self.errors.extend(items.errors);
+        for piece in items.pieces {
+            self.payload(&Payload::Bytes(piece));
+        }
     }
 
     /// An array of numbers.

@@ -115,6 +115,8 @@ alarm_codes! {
     /// The replicas of a hung or slow disk stay out of their in-sync sets.
     DiskDemoted = "disk-demoted", AtRisk, Disk, [Replication],
         Some("klamm_broker_disk_demoted"), "operate/hung-disks";
+    /// Work on this node is waiting and does not advance.
+    NodeStuck = "node-stuck", AtRisk, Broker, [Replication], None, "reference/failures";
     /// A follower on this broker has committed records that its leader lacks.
     LeaderLacksRecords = "leader-lacks-records", AtRisk, Partition, [Replication],
         None, "operate/misplaced-directories";
@@ -174,6 +176,8 @@ alarm_codes! {
     StoreContested = "store-contested", AtRisk, Broker, [Deletion], None, "operate/tiered-storage";
     /// Records, files or objects stay for longer than their settings allow.
     DeletionOverdue = "deletion-overdue", AtRisk, Broker, [], None, "operate/erasing";
+    /// `message.max.bytes` or a topic's `max.message.bytes` exceeds the largest request that this broker accepts.
+    MessageLimitTooHigh = "message-limit-too-high", Warning, Broker, [], None, "operate/overload";
     /// Clients ask more of this broker than it can serve.
     Overloaded = "overloaded", Warning, Broker, [], Some("klamm_overloaded"), "operate/overload";
 }

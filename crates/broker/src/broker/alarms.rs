@@ -6,6 +6,7 @@ use klamm_types::{Alarm, AlarmCode, Timestamp};
 
 use super::Broker;
 use super::defaults_alarm::differing_defaults;
+use super::message_limits::unreachable_limits;
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 use crate::tier::TierService;
@@ -32,6 +33,7 @@ impl Broker {
             config.node_id,
             config.deletion_defaults(),
         ));
+        alarms.extend(unreachable_limits(&self.replicas().image(), config));
         alarms.extend(self.replicas().offline_alarms());
         alarms.extend(self.replicas().log_dirs().disk_alarms());
         alarms.extend(self.replicas().partitions().iter().filter_map(halted_follower));

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use klamm_log::ProducerEntry;
-use klamm_record::Codec;
 use klamm_types::{Offset, ProducerId};
 
 use super::{NotServing, PartitionHandle, PartitionReader};
@@ -45,12 +44,6 @@ impl PartitionReader {
             offset_lag: log_end_offset.distance_to(log.high_watermark()),
             log_end_offset,
         }
-    }
-
-    /// Whether an uncompressed batch is compressed before it is appended, according to the effective
-    /// `compression.type`.
-    pub fn compresses(&self) -> bool {
-        self.log.config().compression().is_some_and(|target| target.codec() != Codec::None)
     }
 
     /// The topic's `max.message.bytes`.

@@ -55,8 +55,9 @@ impl ReplicaManager {
         let mut last: Option<(TopicName, Arc<LogConfig>)> = None;
         move |topic| {
             last.take_if(|(name, _)| name != topic);
-            let (_, config) =
-                last.get_or_insert_with(|| (topic.clone(), log_config(image, topic, &defaults)));
+            let (_, config) = last.get_or_insert_with(|| {
+                (topic.clone(), log_config(image, topic, &defaults, self.config.batch_bytes_max))
+            });
             if config.flush_ms < i64::MAX || config.flush_messages < i64::MAX.unsigned_abs() {
                 self.has_flush_limits.store(true, Ordering::Relaxed);
             }
@@ -75,7 +76,12 @@ impl ReplicaManager {
 
 /// The settings of `topic` on top of `defaults`. Only invalid values are ignored: if all others were ignored
 /// too, retention could delete records that the topic should keep.
-fn log_config(image: &MetadataImage, topic: &TopicName, defaults: &LogConfig) -> Arc<LogConfig> {
+fn log_config(
+    image: &MetadataImage,
+    topic: &TopicName,
+    defaults: &LogConfig,
+    batch_bytes_max: u32,
+) -> Arc<LogConfig> {
     let none = Arc::new(BTreeMap::new());
     let own = image.configs.resource(&ConfigResource::Topic(topic.clone())).unwrap_or(&none);
     let overrides = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
@@ -89,5 +95,6 @@ fn log_config(image: &MetadataImage, topic: &TopicName, defaults: &LogConfig) ->
             config.local_retention_ms().unwrap_or(config.remote.local_retention_ms);
         config.retention_ms = None;
     }
+    config.max_message_bytes = config.max_message_bytes.min(batch_bytes_max);
     Arc::new(config)
 }

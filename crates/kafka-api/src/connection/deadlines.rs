@@ -17,11 +17,20 @@ pub(crate) struct ProgressWindow {
     length: Duration,
     ends: Instant,
     moved: usize,
+    bytes_min: usize,
 }
 
 impl ProgressWindow {
     pub(crate) fn open(now: Instant, length: Duration) -> Self {
-        Self { length, ends: now + length, moved: 0 }
+        Self::requiring(PROGRESS_BYTES_MIN, now, length)
+    }
+
+    pub(crate) fn requiring(bytes_min: usize, now: Instant, length: Duration) -> Self {
+        Self { length, ends: now + length, moved: 0, bytes_min }
+    }
+
+    pub(crate) fn reopen(&mut self, now: Instant) {
+        *self = Self::requiring(self.bytes_min, now, self.length);
     }
 
     /// When the client is disconnected.
@@ -32,8 +41,8 @@ impl ProgressWindow {
     /// Counts `bytes` as progress. Enough of them begin the next window.
     pub(crate) fn moved(&mut self, now: Instant, bytes: usize) {
         self.moved = self.moved.saturating_add(bytes);
-        if self.moved >= PROGRESS_BYTES_MIN {
-            *self = Self::open(now, self.length);
+        if self.moved >= self.bytes_min {
+            self.reopen(now);
         }
     }
 }

@@ -15,6 +15,8 @@ use crate::server::socket_server::SocketServer;
 
 /// The size of a response is not known before it is made. It is begun only if there is room for this much.
 const RESPONSE_BYTES_ASSUMED: u64 = 256 << 10;
+/// A topic name in DescribeConfigs adds about this many times its size to the response.
+const CONFIGS_PER_REQUEST_BYTE: u64 = 128;
 const RESPONSE_EXCESS_MAX: u64 = 12 << 20;
 
 /// A request that may be handled.
@@ -54,6 +56,11 @@ impl RequestPermits {
     pub(crate) fn begin(&mut self, server: &SocketServer, frame: Frame) -> Result<Permitted, Box<Waiting>> {
         let room = match key_of(&frame.bytes) {
             Some(ApiKey::Produce) => server.write_window.enter(as_u64(frame.bytes.len()), &mut self.writes),
+            Some(ApiKey::DescribeConfigs) => {
+                let expected = as_u64(frame.bytes.len()) * CONFIGS_PER_REQUEST_BYTE;
+                let bytes = expected.min(server.config.response_memory_bytes / 2).max(RESPONSE_BYTES_ASSUMED);
+                server.response_memory.take_part(bytes, &mut self.responses)
+            }
             Some(key)
                 if may_have_large_response(key)
                     || (key == ApiKey::Metadata && names_no_topics(&frame.bytes))
@@ -106,7 +113,6 @@ fn may_have_large_response(key: ApiKey) -> bool {
     matches!(
         key,
         ApiKey::DescribeTopicPartitions
-            | ApiKey::DescribeConfigs
             | ApiKey::DescribeLogDirs
             | ApiKey::DescribeAcls
             | ApiKey::DescribeProducers

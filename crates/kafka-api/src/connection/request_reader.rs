@@ -1,7 +1,8 @@
 //! Reads the requests of a connection.
 //!
 //! While memory is plentiful, small requests share one buffer, so that one read gets many. A large request gets a buffer
-//! of its own, and so does any incomplete one while memory is tight. The memory for that is acquired before it is read.
+//! of its own, and so does any incomplete one while memory is tight. Such a request is *admitted* whole: after its first
+//! bytes it waits for all of its memory, holding none. So an admitted request can always finish.
 
 use std::io;
 use std::sync::Arc;
@@ -14,23 +15,22 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use crate::connection::deadlines::ProgressWindow;
+use crate::connection::oversized::{self, OversizedProduce};
 use crate::connection::transport::Transport;
 use crate::scheduling::fair_queue::{Flow, SharePath};
-use crate::scheduling::pool::{Acquire, FairPool, Permit};
-use crate::server::config::as_u64;
+use crate::scheduling::pool::{Acquire, Permit};
+use crate::server::config::{ORDINARY_REQUEST_BYTES_MAX, as_u64};
+use crate::server::socket_server::SocketServer;
 
 /// The size of the length field before each frame.
 const PREFIX_LEN: usize = 4;
 /// So many bytes of a request include its client id, as far as that is kept.
 const HEAD_LEN: usize = 512;
-/// A connection gets this much without waiting, as much as the first buffer of a [`FrameDecoder`] has. So a heartbeat
+/// A connection gets this much outside of the pools, as much as the first buffer of a [`FrameDecoder`] has. So a heartbeat
 /// never waits for the memory of producers.
 const FIRST_LEN: usize = 4 << 10;
-/// After its first bytes, a request gets its memory up to this size at once. If many requests had only a part of
-/// theirs when the memory runs out, they could only finish one at a time.
-const AHEAD_LEN_MAX: usize = 2 << 20;
-/// A client that makes no progress for this long loses the memory that it has not filled.
-const AHEAD_TIME: Duration = Duration::from_secs(2);
+/// While others wait for its memory, a hundredth of a request must arrive in each such part of the read timeout.
+const WINDOWS_PER_READ_TIMEOUT: u32 = 6;
 
 /// A client that sends no more than this usually waits for the response. One that pipelines larger requests has
 /// often sent further requests by the time that these are handled.
@@ -41,12 +41,13 @@ const SMALL_READ_LEN: usize = 512;
 pub(crate) struct RequestReader {
     decoder: FrameDecoder,
     limits: FrameLimits,
-    pool: Arc<FairPool>,
+    server: Arc<SocketServer>,
     flow: Flow,
+    large_flow: Flow,
     /// While this is `Some`, the decoder has no buffer.
     single: Option<SingleRequest>,
-    /// Covers the buffer in use.
-    held: Permit,
+    /// Covers the decoder's buffer, if it has one.
+    shared_memory: Option<Permit>,
 }
 
 /// A request with a buffer of its own.
@@ -55,35 +56,34 @@ struct SingleRequest {
     /// What has arrived, beginning with the length field.
     bytes: Vec<u8>,
     whole_len: usize,
-    /// Open while the buffer has room.
-    progress: Option<ProgressWindow>,
-    /// Its client has been slow, so the buffer grows only with the bytes that arrive.
-    is_slow: bool,
+    missing: usize,
+    admission: Option<(Permit, ProgressWindow)>,
+    oversized: Option<OversizedProduce>,
 }
 
 impl SingleRequest {
-    /// The size that the buffer needs for the next read.
-    fn next_capacity(&self) -> usize {
-        let len = self.bytes.len();
-        let wanted = match len {
-            _ if len < self.bytes.capacity() => self.bytes.capacity(),
-            ..FIRST_LEN => FIRST_LEN,
-            _ if self.is_slow => len.saturating_mul(2),
-            _ => len.saturating_mul(2).max(AHEAD_LEN_MAX),
-        };
-        wanted.min(self.whole_len)
+    /// The size of its buffer once it is admitted.
+    fn capacity(&self) -> usize {
+        if self.oversized.is_some() { oversized::BUFFER_LEN } else { self.whole_len }
     }
 
-    fn read(&mut self, socket: &Transport, held: &mut Permit) -> io::Result<usize> {
-        let capacity = if held.is_on_reserve() { self.whole_len } else { self.next_capacity() };
-        let room = capacity.saturating_sub(self.bytes.len());
-        held.cover(as_u64(capacity));
+    /// How many bytes may be read now.
+    fn room(&self) -> usize {
+        let room = match self.admission {
+            Some(_) => self.capacity().saturating_sub(self.bytes.len()),
+            None => FIRST_LEN.saturating_sub(self.whole_len - self.missing),
+        };
+        room.min(self.missing)
+    }
+
+    fn read(&mut self, socket: &Transport) -> io::Result<usize> {
+        let room = self.room();
         self.bytes.reserve_exact(room);
-        let now = Instant::now();
-        let progress = self.progress.get_or_insert_with(|| ProgressWindow::open(now, AHEAD_TIME));
         let count = read_once(socket, &mut (&mut self.bytes).limit(room), SMALL_READ_LEN)?;
-        progress.moved(now, count);
-        self.progress.take_if(|_| count == room);
+        self.missing -= count;
+        if let Some((_, progress)) = &mut self.admission {
+            progress.moved(Instant::now(), count);
+        }
         Ok(count)
     }
 }
@@ -93,6 +93,8 @@ impl SingleRequest {
 pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
     pub(crate) memory: Permit,
+    /// See [`OversizedProduce::finish`].
+    pub(crate) oversized: Option<usize>,
 }
 
 /// The result of one read.
@@ -107,48 +109,55 @@ pub(crate) enum ReadOutcome {
 }
 
 impl RequestReader {
-    pub(crate) fn new(request_bytes_max: usize, pool: &Arc<FairPool>) -> Self {
-        let limits = FrameLimits::for_requests(request_bytes_max);
+    pub(crate) fn new(server: &Arc<SocketServer>) -> Self {
+        let limits = FrameLimits::for_requests(server.config.request_bytes_max);
         Self {
             decoder: FrameDecoder::new(limits),
             limits,
-            pool: pool.clone(),
+            server: server.clone(),
             flow: Flow::default(),
+            large_flow: Flow::default(),
             single: None,
-            held: Permit::none(pool),
+            shared_memory: None,
         }
     }
 
-    /// Acquires the memory that the next read needs beyond what is held. [`Self::next_frame`] must have returned
+    /// Asks for the memory of the current request, if the next read needs it. [`Self::next_frame`] must have returned
     /// `None` since the last read.
-    pub(crate) fn acquire(&mut self, path: SharePath) -> Acquire {
-        if self.single.is_none() && (self.declared_len() > self.limits.grant || self.pool.is_tight()) {
-            self.leave_shared_buffer();
-        }
-        let capacity = self.single.as_ref().map_or(0, SingleRequest::next_capacity);
-        if capacity <= FIRST_LEN || self.held.is_on_reserve() {
-            return Acquire::Granted(Some(Permit::none(&self.pool)));
-        }
-        self.flow.path = path;
-        let bytes = as_u64(capacity).saturating_sub(self.held.bytes());
-        match self.single.as_ref().is_some_and(|single| !single.is_slow && single.whole_len == capacity) {
-            true => self.pool.take(bytes, &mut self.flow),
-            false => self.pool.take_part(bytes, &mut self.flow),
-        }
-    }
-
-    fn leave_shared_buffer(&mut self) {
-        let bytes = self.decoder.received().to_vec();
-        let whole_len = self.declared_len().saturating_add(PREFIX_LEN);
-        match bytes.len() {
-            0 => self.release(),
-            1..PREFIX_LEN => {}
-            len => {
-                self.decoder = FrameDecoder::new(self.limits);
-                self.held.shrink_to(as_u64(len));
-                self.single = Some(SingleRequest { bytes, whole_len, progress: None, is_slow: false });
+    pub(crate) fn acquire(&mut self, path: SharePath) -> Option<Acquire> {
+        if self.single.is_none()
+            && (self.declared_len() > self.limits.grant || self.server.request_memory.is_tight())
+        {
+            match self.decoder.received().len() {
+                0 => self.release(),
+                1..PREFIX_LEN => {}
+                _ => self.leave_shared_buffer(self.declared_len(), None),
             }
         }
+        let bytes = self.single.as_ref().filter(|single| single.room() == 0)?.capacity();
+        let (pool, flow) = match bytes > PREFIX_LEN + ORDINARY_REQUEST_BYTES_MAX {
+            true => (&self.server.large_request_memory, &mut self.large_flow),
+            false => (&self.server.request_memory, &mut self.flow),
+        };
+        flow.path = path;
+        Some(pool.admit(as_u64(bytes), flow))
+    }
+
+    fn leave_shared_buffer(&mut self, declared_len: usize, oversized: Option<OversizedProduce>) {
+        let whole_len = PREFIX_LEN + declared_len;
+        let mut bytes = self.decoder.received().to_vec();
+        self.release();
+        // With a very low limit, one read can get an oversized request and those after it.
+        if bytes.len() > whole_len {
+            self.decoder.buffer().extend(bytes.drain(whole_len..));
+        }
+        self.single = Some(SingleRequest {
+            missing: whole_len - bytes.len(),
+            bytes,
+            whole_len,
+            admission: None,
+            oversized,
+        });
     }
 
     /// Reads once. `permit` is the result of [`Self::acquire`].
@@ -158,16 +167,22 @@ impl RequestReader {
     pub(crate) fn read(
         &mut self,
         socket: &Transport,
-        permit: Permit,
+        permit: Option<Permit>,
         is_pipelining: bool,
     ) -> io::Result<ReadOutcome> {
-        self.held.merge(permit);
         let read = if let Some(single) = &mut self.single {
-            single.read(socket, &mut self.held)
+            if let Some(permit) = permit {
+                let length = Duration::from_millis(self.server.config.request_read_timeout_ms)
+                    / WINDOWS_PER_READ_TIMEOUT;
+                single.admission =
+                    Some((permit, ProgressWindow::requiring(single.whole_len / 100, Instant::now(), length)));
+            }
+            single.read(socket)
         } else {
             let buffer = self.decoder.buffer();
             // The permit never shrinks with the buffer's capacity, since frames that are cut off keep the allocation.
-            self.held.cover(as_u64(buffer.capacity()));
+            let memory = self.shared_memory.get_or_insert_with(|| Permit::none(&self.server.request_memory));
+            memory.cover(as_u64(buffer.capacity().saturating_sub(FIRST_LEN)));
             read_once(socket, buffer, if is_pipelining { SMALL_READ_LEN } else { FIRST_LEN })
         };
         match read {
@@ -180,14 +195,32 @@ impl RequestReader {
 
     /// The next complete request, or `None` if more bytes are needed.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
-        if let Some(single) = self.single.take_if(|single| single.bytes.len() == single.whole_len) {
-            let memory = std::mem::replace(&mut self.held, Permit::none(&self.pool));
-            return Ok(Some(Frame { bytes: Bytes::from(single.bytes).slice(PREFIX_LEN..), memory }));
+        if self.single.is_some() {
+            return self.single_frame();
         }
-        Ok(self
-            .decoder
-            .next_frame()?
-            .map(|bytes| Frame { memory: self.pool.charge(as_u64(bytes.len())), bytes }))
+        match self.decoder.next_frame() {
+            Err(error @ FrameError::TooLong { len, max }) => {
+                let oversized = OversizedProduce::begin(self.decoder.received(), len, max).ok_or(error)?;
+                self.leave_shared_buffer(len, Some(oversized));
+                self.single_frame()
+            }
+            next => Ok(next?.map(|bytes| Frame { memory: self.charge(&bytes), bytes, oversized: None })),
+        }
+    }
+
+    fn single_frame(&mut self) -> Result<Option<Frame>, FrameError> {
+        if let Some(SingleRequest { bytes, oversized: Some(oversized), .. }) = &mut self.single {
+            oversized.drop_records(bytes)?;
+        }
+        let Some(single) = self.single.take_if(|single| single.missing == 0) else { return Ok(None) };
+        let bytes = Bytes::from(single.bytes).slice(PREFIX_LEN..);
+        let oversized = single.oversized.map(|oversized| oversized.finish(bytes.len())).transpose()?;
+        let memory = single.admission.map_or_else(|| self.charge(&bytes), |(permit, _)| permit);
+        Ok(Some(Frame { bytes, memory, oversized }))
+    }
+
+    fn charge(&self, frame: &[u8]) -> Permit {
+        self.server.request_memory.charge(as_u64(frame.len()))
     }
 
     /// The length that a partly received request declares; 0 if that has not arrived yet.
@@ -207,36 +240,33 @@ impl RequestReader {
         self.single.is_none() && self.decoder.is_between_frames()
     }
 
-    /// When [`Self::return_unfilled_memory`] must be called.
+    /// When [`Self::blocks_others`] must be called; `None` unless a request is admitted.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let single = self.single.as_ref().filter(|single| !single.is_slow)?;
-        single.progress.as_ref().map(ProgressWindow::ends)
+        self.single.as_ref()?.admission.as_ref().map(|(_, progress)| progress.ends())
     }
 
-    /// A slow client keeps only the memory that it has filled, so a declared length alone holds none for long.
-    pub(crate) fn return_unfilled_memory(&mut self) {
-        let Some(single) = &mut self.single else { return };
-        single.is_slow = true;
-        single.bytes.shrink_to_fit();
-        self.held.shrink_to(as_u64(single.bytes.capacity()));
-        self.held.maybe_leave_reserve();
+    /// Whether the admitted request has stalled while others wait for its memory.
+    pub(crate) fn blocks_others(&mut self, now: Instant) -> bool {
+        let admission = self.single.as_mut().and_then(|single| single.admission.as_mut());
+        admission.filter(|(_, progress)| progress.ends() <= now).is_some_and(|(permit, progress)| {
+            progress.reopen(now);
+            permit.is_wanted()
+        })
     }
 
-    /// Whether the current request is on reserve memory. It must then arrive within a single read timeout, since
-    /// other connections wait for the reserve.
-    pub(crate) fn is_on_reserve(&self) -> bool {
-        self.held.is_on_reserve()
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.deadline().is_some()
     }
 
     /// Whether a buffer is held although no request is arriving.
     pub(crate) fn has_spare_memory(&self) -> bool {
-        self.is_between_frames() && self.held.bytes() > 0
+        self.is_between_frames() && self.shared_memory.is_some()
     }
 
     /// Frees the buffer. Must be called only between frames, or if the received bytes are no longer needed.
     pub(crate) fn release(&mut self) {
         self.decoder = FrameDecoder::new(self.limits);
-        self.held = Permit::none(&self.pool);
+        self.shared_memory = None;
         self.single = None;
     }
 }

@@ -145,7 +145,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unread_response_may_keep_its_memory_until_others_need_it() {
-        let pool = FairPool::new(20_000, false);
+        let pool = FairPool::new(20_000);
         let unsent = Unsent::new(&pool);
         let mut writer = Writer::framed();
         (4..30_000).for_each(|_| writer.int8(0));

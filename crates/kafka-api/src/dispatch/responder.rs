@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use klamm_protocol::{ApiKey, ApiMessage, EncodeError, Encoded, Writer, encode_response_header};
+use klamm_protocol::{
+    ApiKey, ApiMessage, EncodeError, Encoded, EncodedItems, Writer, encode_response_header,
+};
 use tokio::time::Instant;
 
 use crate::audit::audited_change::AuditedChange;
@@ -121,9 +123,10 @@ impl Responder {
         response: Response<R>,
         denials: Option<Report<R>>,
     ) -> EncodeResult {
-        let (mut message, files) = match response {
-            Response::Message(message) => (message, FilePayloads::default()),
-            Response::WithFiles(message, files) => (message, files),
+        let (mut message, files, items) = match response {
+            Response::Message(message) => (message, FilePayloads::default(), None),
+            Response::WithItems(message, items) => (message, FilePayloads::default(), Some(items)),
+            Response::WithFiles(message, files) => (message, files, None),
             Response::NotExpected if denials.is_none() => return self.send_nothing(),
             // A client that expects no response learns of a denial by the end of its connection.
             Response::NotExpected | Response::CloseConnection => return self.close(),
@@ -131,12 +134,17 @@ impl Responder {
         if let Some(add_denials) = denials {
             add_denials(&mut message);
         }
-        self.send(&mut message, files)
+        self.send(&mut message, files, items.as_deref())
     }
 
-    fn send(&mut self, message: &mut dyn AnyMessage, files: FilePayloads) -> EncodeResult {
+    fn send(
+        &mut self,
+        message: &mut dyn AnyMessage,
+        files: FilePayloads,
+        items: Option<&EncodedItems>,
+    ) -> EncodeResult {
         self.on_handled();
-        let mut encoded = self.encode(message)?;
+        let mut encoded = self.encode(message, items)?;
         if let Some(audited) = &mut self.audited {
             audited.on_response(encoded.errors());
         }
@@ -144,7 +152,7 @@ impl Responder {
         if throttle_time_ms > 0 {
             message.set_throttle_time_ms(throttle_time_ms);
             // This fails only in a version without the field. The connection is muted all the same.
-            encoded = self.encode(message).unwrap_or(encoded);
+            encoded = self.encode(message, items).unwrap_or(encoded);
         }
         Ok(Some(EncodedResponse { encoded, files }))
     }
@@ -165,9 +173,16 @@ impl Responder {
         self.memory.release();
     }
 
-    fn encode(&self, message: &dyn AnyMessage) -> Result<Encoded, ResponseError> {
+    fn encode(
+        &self,
+        message: &dyn AnyMessage,
+        items: Option<&EncodedItems>,
+    ) -> Result<Encoded, ResponseError> {
         let Self { key, version, correlation_id, .. } = *self;
         let mut writer = Writer::framed();
+        if let Some(items) = items {
+            writer.extend_next_array(items.clone());
+        }
         encode_response_header(key, version, correlation_id, &mut writer)
             .and_then(|()| message.write(version, &mut writer))
             .and_then(|()| writer.finish())

@@ -4,6 +4,7 @@ pub(crate) mod alarms;
 pub(crate) mod alter_configs;
 pub(crate) mod change;
 pub(crate) mod describe_configs;
+mod encoded_results;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod list_config_resources;
 pub(crate) mod log_levels;

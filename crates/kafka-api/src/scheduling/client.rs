@@ -92,15 +92,16 @@ impl Client {
         self.account().waited_nanos.fetch_add(nanos(time), Ordering::Relaxed);
     }
 
-    /// Runs `work` on one of the [`CodecThreads`], and counts its time.
+    /// Runs `work` with the memory of so many [`CodecThreads`], and counts its time.
     pub(crate) fn spawn_codec<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
         self: Arc<Self>,
+        threads: u64,
         work: W,
     ) -> impl Future<Output = Option<T>> {
         let client = self.clone();
         let mut flow = self.codec_flow.lock();
         flow.path = self.path();
-        self.codec_threads.spawn(&mut flow, move || {
+        self.codec_threads.spawn(&mut flow, threads, move || {
             let before = thread_processor_time();
             let output = work();
             client.on_thread_time(nanos(thread_processor_time().saturating_sub(before)));

@@ -1,5 +1,6 @@
 //! A budget of bytes, which waiting connections get in a fair order.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,29 +15,26 @@ use super::wait_time::WaitTime;
 
 /// A pool of this size keeps an eighth for small amounts, so that they need not wait until large ones are returned.
 const LANE_FROM_CAPACITY: i64 = 1 << 20;
+/// A request of up to this size may use that eighth even if its client holds much.
+const SMALL_REQUEST_BYTES: i64 = 128 << 10;
 /// What a quiet connection can save up.
 const CREDIT_BYTES: u64 = 128 << 10;
 
-/// A number of bytes that many connections share.
-///
-/// A connection that cannot get its bytes waits in a queue. A slow request gets memory as it arrives, so when the pool is
-/// exhausted, many connections may each hold part of a request, and none of them could finish. Therefore the first in
-/// the queue may exceed the capacity and finish its request on the *reserve*. Only one connection at a time can do
-/// so: the reserve is free again when that request is dropped.
+/// A number of bytes that many connections share. A connection that cannot get its bytes waits in a queue.
 #[derive(Debug)]
 pub(crate) struct FairPool {
-    has_reserve: bool,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// The limit for all connections together, without the reserve.
+    /// The limit for all connections together.
     capacity: i64,
     used: i64,
     /// The part of `used` that has passed the queue.
     lane_used: i64,
-    reserve_taken: bool,
+    /// What each client id holds through [`FairPool::admit`].
+    admitted: BTreeMap<u64, i64>,
     waiting: FairQueue<Waiter>,
     wait_time: WaitTime,
     used_peak: i64,
@@ -45,58 +43,74 @@ struct State {
 #[derive(Debug)]
 struct Waiter {
     bytes: i64,
+    client: Option<u64>,
     granted: oneshot::Sender<Permit>,
 }
 
 impl FairPool {
-    /// With `has_reserve`, the first in the queue waits at most until the reserve is free.
-    pub(crate) fn new(capacity: u64, has_reserve: bool) -> Arc<Self> {
+    pub(crate) fn new(capacity: u64) -> Arc<Self> {
         let state = State {
             capacity: signed(capacity),
             used: 0,
             lane_used: 0,
-            reserve_taken: false,
+            admitted: BTreeMap::new(),
             waiting: FairQueue::new(CREDIT_BYTES),
             wait_time: WaitTime::default(),
             used_peak: 0,
         };
-        Arc::new(Self { has_reserve, state: Mutex::new(state) })
+        Arc::new(Self { state: Mutex::new(state) })
     }
 
     /// Acquires `bytes` at once, or waits until they are free.
     pub(crate) fn take(self: &Arc<Self>, bytes: u64, flow: &mut Flow) -> Acquire {
-        self.acquire(bytes, flow, true)
+        self.acquire(
+            bytes,
+            flow,
+            None,
+            |state| if signed(bytes) <= state.lane() / 4 { state.lane() } else { 0 },
+        )
     }
 
     /// Like [`Self::take`], for the beginning of something larger. It never counts as a small amount.
     pub(crate) fn take_part(self: &Arc<Self>, bytes: u64, flow: &mut Flow) -> Acquire {
-        self.acquire(bytes, flow, false)
+        self.acquire(bytes, flow, None, |_| 0)
     }
 
-    fn acquire(self: &Arc<Self>, bytes: u64, flow: &mut Flow, is_whole: bool) -> Acquire {
-        let cost = bytes;
-        let bytes = signed(bytes);
-        let mut state = self.lock();
-        // Grant zero bytes at once, or the connection on the reserve could queue behind those waiting for it.
-        if bytes == 0 || (state.waiting.is_empty() && state.has_room(bytes)) {
-            state.take(bytes);
-            if state.waiting.is_empty() {
-                flow.on_served_at_once();
+    /// Like [`Self::take`], for a request that may take long to arrive. One client id cannot fill the last eighth with
+    /// such requests: it is for small requests, and in part for clients that hold little.
+    pub(crate) fn admit(self: &Arc<Self>, bytes: u64, flow: &mut Flow) -> Acquire {
+        let [.., client] = flow.path;
+        self.acquire(bytes, flow, Some(client), |state| match signed(bytes) {
+            bytes if bytes <= SMALL_REQUEST_BYTES.min(state.lane() / 4) => state.lane(),
+            bytes if bytes + state.admitted.get(&client).unwrap_or(&0) <= state.lane() => {
+                state.lane() / 4 * 3
             }
-            return Acquire::Granted(Some(self.permit(bytes, false)));
+            _ => 0,
+        })
+    }
+
+    /// `lane_limit` returns how far these bytes may fill the last eighth, for which they need not queue.
+    fn acquire(
+        self: &Arc<Self>,
+        cost: u64,
+        flow: &mut Flow,
+        client: Option<u64>,
+        lane_limit: impl FnOnce(&State) -> i64,
+    ) -> Acquire {
+        let bytes = signed(cost);
+        let mut state = self.lock();
+        if state.waiting.is_empty() && state.has_room(bytes) {
+            flow.on_served_at_once();
+            return Acquire::Granted(Some(self.permit(&mut state, bytes, client)));
         }
-        if is_whole && bytes <= state.lane() / 4 && state.lane_used + bytes <= state.lane() {
-            state.take(bytes);
+        if state.lane_used + bytes <= lane_limit(&state) {
+            let mut permit = self.permit(&mut state, bytes, client);
             state.lane_used += bytes;
-            return Acquire::Granted(Some(Permit {
-                pool: self.clone(),
-                bytes,
-                in_lane: bytes,
-                on_reserve: false,
-            }));
+            permit.is_in_lane = true;
+            return Acquire::Granted(Some(permit));
         }
         let (granted, mut receiver) = oneshot::channel();
-        state.waiting.push(flow, cost, Waiter { bytes, granted });
+        state.waiting.push(flow, cost, Waiter { bytes, client, granted });
         state.on_queue_changed();
         drop(state);
         self.grant();
@@ -147,18 +161,20 @@ impl FairPool {
         self.state.lock()
     }
 
-    fn permit(self: &Arc<Self>, bytes: i64, on_reserve: bool) -> Permit {
-        Permit { pool: self.clone(), bytes, in_lane: 0, on_reserve }
+    fn permit(self: &Arc<Self>, state: &mut State, bytes: i64, client: Option<u64>) -> Permit {
+        state.add(bytes, client);
+        Permit { pool: self.clone(), bytes, client, is_in_lane: false }
     }
 
-    fn give_back(self: &Arc<Self>, bytes: i64, in_lane: i64, reserve: bool) {
-        if bytes == 0 && !reserve {
+    fn give_back(self: &Arc<Self>, permit: &Permit) {
+        if permit.bytes == 0 {
             return;
         }
         let mut state = self.lock();
-        state.used = state.used.saturating_sub(bytes);
-        state.lane_used -= in_lane;
-        state.reserve_taken &= !reserve;
+        state.add(-permit.bytes, permit.client);
+        if permit.is_in_lane {
+            state.lane_used -= permit.bytes;
+        }
         let has_waiters = !state.waiting.is_empty();
         drop(state);
         if has_waiters {
@@ -182,15 +198,10 @@ impl FairPool {
         while state.waiting.first().is_some_and(|waiter| waiter.granted.is_closed()) {
             state.pop();
         }
-        let bytes = state.waiting.first()?.bytes;
-        let on_reserve = !state.has_room(bytes);
-        if on_reserve && (state.reserve_taken || !self.has_reserve) {
-            return None;
-        }
+        state.waiting.first().filter(|waiter| state.has_room(waiter.bytes))?;
         let waiter = state.pop()?;
-        state.reserve_taken |= on_reserve;
-        state.take(bytes);
-        Some((waiter, self.permit(bytes, on_reserve)))
+        let permit = self.permit(&mut state, waiter.bytes, waiter.client);
+        Some((waiter, permit))
     }
 }
 
@@ -206,9 +217,15 @@ impl State {
         }
     }
 
-    fn take(&mut self, bytes: i64) {
+    fn add(&mut self, bytes: i64, client: Option<u64>) {
         self.used = self.used.saturating_add(bytes);
         self.used_peak = self.used_peak.max(self.used);
+        let Some(client) = client else { return };
+        let held = self.admitted.entry(client).or_default();
+        *held += bytes;
+        if *held == 0 {
+            self.admitted.remove(&client);
+        }
     }
 
     fn pop(&mut self) -> Option<Waiter> {
@@ -266,65 +283,39 @@ impl Future for Acquire {
 pub(crate) struct Permit {
     pool: Arc<FairPool>,
     bytes: i64,
-    /// The part of `bytes` that has passed the queue.
-    in_lane: i64,
-    on_reserve: bool,
+    client: Option<u64>,
+    /// Whether it has passed the queue.
+    is_in_lane: bool,
 }
 
 impl Permit {
     /// A permit for zero bytes.
     pub(crate) fn none(pool: &Arc<FairPool>) -> Self {
-        pool.permit(0, false)
+        Self { pool: pool.clone(), bytes: 0, client: None, is_in_lane: false }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.unsigned_abs()
     }
 
-    /// Whether the reserve is held by this permit.
-    pub(crate) fn is_on_reserve(&self) -> bool {
-        self.on_reserve
+    /// Whether a connection waits for the pool of this permit.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.pool.has_waiters()
     }
 
-    /// Takes over the bytes of another permit.
-    pub(crate) fn merge(&mut self, mut other: Self) {
-        self.bytes = self.bytes.saturating_add(std::mem::take(&mut other.bytes));
-        self.in_lane += std::mem::take(&mut other.in_lane);
-        self.on_reserve |= std::mem::take(&mut other.on_reserve);
-    }
-
-    /// Extends the permit to `bytes` without waiting.
+    /// Extends a permit from [`Self::none`] to `bytes` without waiting.
     pub(crate) fn cover(&mut self, bytes: u64) {
         let more = signed(bytes).saturating_sub(self.bytes);
         if more > 0 {
-            self.pool.lock().take(more);
+            self.pool.lock().add(more, self.client);
             self.bytes = self.bytes.saturating_add(more);
-        }
-    }
-
-    /// Returns the bytes in excess of `bytes` to the pool.
-    pub(crate) fn shrink_to(&mut self, bytes: u64) {
-        let excess = self.bytes.saturating_sub(signed(bytes));
-        if excess > 0 {
-            self.bytes = self.bytes.saturating_sub(excess);
-            let in_lane = excess.min(self.in_lane);
-            self.in_lane -= in_lane;
-            self.pool.give_back(excess, in_lane, false);
-        }
-    }
-
-    /// Frees the reserve for others if the pool is within its capacity again.
-    pub(crate) fn maybe_leave_reserve(&mut self) {
-        if self.on_reserve && self.pool.lock().has_room(0) {
-            self.on_reserve = false;
-            self.pool.give_back(0, 0, true);
         }
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.pool.give_back(self.bytes, self.in_lane, self.on_reserve);
+        self.pool.give_back(self);
     }
 }
 
@@ -347,7 +338,7 @@ mod tests {
 
     #[test]
     fn small_amounts_pass_a_large_one_only_up_to_their_share() {
-        let pool = FairPool::new(100, false);
+        let pool = FairPool::new(100);
         let held = take(&pool, 80).try_now().unwrap();
         let mut large = take(&pool, 50);
         let mut quiet = Flow::new([1; 3]);
@@ -360,7 +351,7 @@ mod tests {
 
     #[test]
     fn an_eighth_stays_free_for_small_amounts_even_if_the_pool_is_overdrawn() {
-        let pool = FairPool::new(8 << 20, false);
+        let pool = FairPool::new(8 << 20);
         let _overdrawn = pool.charge(9 << 20);
         assert!(pool.take_part(1, &mut Flow::default()).try_now().is_err());
         for _ in 0..2 {
@@ -372,7 +363,7 @@ mod tests {
 
     #[test]
     fn a_dropped_waiter_leaves_the_queue_and_an_unclaimed_permit_is_returned() {
-        let pool = FairPool::new(100, false);
+        let pool = FairPool::new(100);
         let held = take(&pool, 100).try_now().unwrap();
         let first = take(&pool, 60);
         let mut second = take(&pool, 70);
@@ -387,42 +378,18 @@ mod tests {
     }
 
     #[test]
-    fn one_at_a_time_finishes_on_the_reserve() {
-        let pool = FairPool::new(100, true);
-        let partial = [take(&pool, 50).try_now().unwrap(), take(&pool, 50).try_now().unwrap()];
-        let mut waiting = [take(&pool, 30), take(&pool, 30)];
-        let mut lucky = poll(&mut waiting[0]).unwrap();
-        assert!(lucky.is_on_reserve());
-        assert!(poll(&mut waiting[1]).is_none(), "the reserve is taken");
-        lucky.cover(500);
-        assert_eq!(pool.used(), 600);
-        assert!(poll(&mut waiting[1]).is_none(), "the request on the reserve is still there");
-        drop(lucky);
-        let next = poll(&mut waiting[1]).unwrap();
-        assert!(next.is_on_reserve());
-        drop((next, partial));
-        assert_eq!(pool.used(), 0);
-    }
-
-    #[test]
-    fn nothing_is_free_even_behind_a_line() {
-        let pool = FairPool::new(10, false);
-        let held = take(&pool, 10).try_now().unwrap();
-        let waiting = take(&pool, 1);
-        assert_eq!(take(&pool, 0).try_now().unwrap().bytes(), 0);
-        drop((held, waiting));
-    }
-
-    #[test]
-    fn a_permit_shrinks_grows_and_merges() {
-        let pool = FairPool::new(100, false);
-        let mut permit = Permit::none(&pool);
-        permit.merge(take(&pool, 40).try_now().unwrap());
-        permit.shrink_to(10);
-        permit.shrink_to(30);
-        assert_eq!((permit.bytes(), pool.used()), (10, 10));
-        permit.cover(25);
-        permit.cover(5);
-        assert_eq!((permit.bytes(), pool.used()), (25, 25));
+    fn one_client_leaves_room_for_others_and_all_clients_leave_room_for_small_requests() {
+        let pool = FairPool::new(32 << 20);
+        let admit = |client, bytes| pool.admit(bytes, &mut Flow::new([0, 0, client]));
+        let fill = |client, bytes| Vec::from_iter(std::iter::from_fn(|| admit(client, bytes).try_now().ok()));
+        let greedy = fill(1, 1 << 20);
+        let mut waiting = admit(1, 1 << 20);
+        let others = [fill(2, 1 << 20), fill(3, 1 << 20), fill(1, 128 << 10)];
+        assert_eq!((greedy.len(), others.each_ref().map(Vec::len)), (28, [3, 0, 8]));
+        drop(others);
+        assert!(poll(&mut waiting).is_none());
+        drop(greedy);
+        assert!(poll(&mut waiting).is_some());
+        assert!(pool.used() == 0 && pool.lock().admitted.is_empty());
     }
 }

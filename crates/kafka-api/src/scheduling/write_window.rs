@@ -28,7 +28,7 @@ pub(crate) struct WriteWindow {
 
 impl WriteWindow {
     pub(crate) fn new(bytes_min: u64) -> Self {
-        Self { bytes_min, pool: FairPool::new(bytes_min, false), answered: Mutex::new((0, Instant::now())) }
+        Self { bytes_min, pool: FairPool::new(bytes_min), answered: Mutex::new((0, Instant::now())) }
     }
 
     /// A very large request counts as a part of the window, so that it runs beside others.

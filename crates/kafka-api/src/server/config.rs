@@ -10,8 +10,12 @@ use klamm_protocol::Budget;
 
 /// The lower bound of `socket.request.max.bytes`.
 const REQUEST_BYTES_MIN: usize = 4 << 10;
-/// Requests that are larger than the shared memory arrive one at a time, on the reserve.
-const SHARED_BYTES_MIN: u64 = 8 << 20;
+/// Larger requests have a pool of their own, so that a few of them cannot hold up all others. Clients with default
+/// settings send about half of this.
+pub(crate) const ORDINARY_REQUEST_BYTES_MAX: usize = 2 << 20;
+/// The least memory for ordinary requests, and how much they get before large ones have room for more than one.
+const ORDINARY_BYTES_MIN: u64 = 8 << 20;
+const ORDINARY_BYTES_FIRST: u64 = 32 << 20;
 /// The upper bound of our own timeouts: one hour.
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 
@@ -135,26 +139,40 @@ impl SocketServerConfig {
         as_u64(decode_bytes(self.request_bytes_max)).min(self.decode_memory_bytes)
     }
 
-    /// The reserve for the one connection that may finish its request when all other memory is used up, in bytes.
-    pub(crate) fn reserve_bytes(&self) -> u64 {
+    /// The memory that holds the largest request.
+    fn largest_request_bytes(&self) -> u64 {
         as_u64(self.request_bytes_max).saturating_add(128 << 10)
     }
 
-    /// The memory that the frames of all connections share.
-    pub fn shared_request_bytes(&self) -> u64 {
-        self.queued_request_bytes_max
-            .saturating_sub(self.reserve_bytes())
-            .saturating_sub(self.decoded_bytes_max())
+    /// The memory for the frames of all requests.
+    fn frame_bytes(&self) -> u64 {
+        self.queued_request_bytes_max.saturating_sub(self.decoded_bytes_max())
     }
 
-    /// The [`Self::queued_request_bytes_max`] that leaves `shared` bytes for the frames of all connections.
-    pub fn queued_request_bytes_with(&self, shared: u64) -> u64 {
-        shared.saturating_add(self.reserve_bytes()).saturating_add(self.decoded_bytes_max())
+    /// The memory for requests of up to 2 MiB. It is the smaller part: an overloaded broker fills it with requests that
+    /// only wait for their turn.
+    pub fn ordinary_request_bytes(&self) -> u64 {
+        let all = self.frame_bytes();
+        if self.request_bytes_max <= ORDINARY_REQUEST_BYTES_MAX {
+            return all;
+        }
+        (all / 6).max(ORDINARY_BYTES_FIRST).min(all.saturating_sub(self.largest_request_bytes()))
+    }
+
+    /// The memory for larger requests.
+    pub fn large_request_bytes(&self) -> u64 {
+        self.frame_bytes() - self.ordinary_request_bytes()
+    }
+
+    /// The [`Self::queued_request_bytes_max`] that leaves `frame_bytes` for the frames of all requests.
+    pub fn queued_request_bytes_with(&self, frame_bytes: u64) -> u64 {
+        frame_bytes.saturating_add(self.decoded_bytes_max())
     }
 
     /// The smallest valid [`Self::queued_request_bytes_max`] for this [`Self::request_bytes_max`].
     pub fn queued_request_bytes_min(&self) -> u64 {
-        self.queued_request_bytes_with(as_u64(self.request_bytes_max).min(SHARED_BYTES_MIN))
+        let ordinary = as_u64(self.request_bytes_max).min(ORDINARY_BYTES_MIN);
+        self.queued_request_bytes_with(self.largest_request_bytes().saturating_add(ordinary))
     }
 
     pub fn validate(&self) -> Result<(), ConfigError> {

@@ -40,8 +40,9 @@ const HANDSHAKES_MAX: usize = 1 << 12;
 pub struct SocketServer {
     pub(crate) config: SocketServerConfig,
     pub(crate) table: ApiTable,
-    /// For requests as they arrive.
+    /// For requests as they arrive: those of up to 2 MiB, and larger ones.
     pub(crate) request_memory: Arc<FairPool>,
+    pub(crate) large_request_memory: Arc<FairPool>,
     /// For decoded requests. A separate pool prevents a deadlock: a request that has arrived completely never waits
     /// for memory held by requests that are still arriving.
     pub(crate) decode_memory: Arc<FairPool>,
@@ -110,11 +111,11 @@ impl SocketServer {
     pub fn new(config: SocketServerConfig, table: ApiTable) -> Result<Arc<Self>, ConfigError> {
         config.validate()?;
         let decoded = config.decoded_bytes_max();
-        let shared = config.shared_request_bytes();
         Ok(Arc::new(Self {
-            request_memory: FairPool::new(shared, true),
-            decode_memory: FairPool::new(decoded, false),
-            response_memory: FairPool::new(config.response_memory_bytes, false),
+            request_memory: FairPool::new(config.ordinary_request_bytes()),
+            large_request_memory: FairPool::new(config.large_request_bytes()),
+            decode_memory: FairPool::new(decoded),
+            response_memory: FairPool::new(config.response_memory_bytes),
             receive_memory: SocketMemory::new(config.socket_memory_bytes / 2),
             send_memory: SocketMemory::new(config.socket_memory_bytes / 2),
             write_window: WriteWindow::new(config.write_window_bytes_min),
@@ -211,16 +212,17 @@ impl SocketServer {
     }
 
     pub fn memory(&self) -> MemoryUse {
-        let (requests, decoded) = (&self.request_memory, &self.decode_memory);
+        let pools = [&self.request_memory, &self.large_request_memory, &self.decode_memory];
         MemoryUse {
-            used: requests.used().saturating_add(decoded.used()),
-            used_peak: requests.used_peak().saturating_add(decoded.used_peak()),
+            used: pools.iter().map(|pool| pool.used()).sum(),
+            used_peak: pools.iter().map(|pool| pool.used_peak()).sum(),
             limit: self.config.queued_request_bytes_max,
         }
     }
 
     pub fn wait_times(&self) -> WaitTimes {
-        let pools = [&self.request_memory, &self.decode_memory, &self.response_memory];
+        let pools =
+            [&self.request_memory, &self.large_request_memory, &self.decode_memory, &self.response_memory];
         WaitTimes {
             logins: self.login_queue.wait_time(),
             turns: self.turns.wait_time() + self.codec_threads.wait_time(),

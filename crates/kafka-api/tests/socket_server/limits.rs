@@ -14,7 +14,7 @@ fn many_large_requests_share_the_memory_and_all_get_through() {
     let request = produce(1, None, 900 << 10);
     let (head, tail) = request.split_at(request.len() / 2);
     let mut clients: Vec<_> = (0..40).map(|_| test.connect()).collect();
-    // The first halves take 18 MiB, and the budget is 12 MiB. Without the reserve, no request could be completed.
+    // The first halves take 18 MiB, and the budget is 12 MiB.
     let senders: Vec<_> = clients
         .iter_mut()
         .map(|client| Client { stream: client.stream.try_clone().unwrap() })
@@ -62,32 +62,29 @@ fn halves_of_requests_spend_the_memory_and_are_finished_one_by_one() {
 }
 
 #[test]
-fn a_request_on_reserve_memory_must_arrive_within_one_timeout() {
-    let test = TestServer::start(SocketServerConfig { request_read_timeout_ms: 300, ..config() });
-    let request = produce(1, None, 900 << 10);
-    let mut holder = test.connect();
-    holder.send(&produce(1, Some("hold"), 500 << 10));
-    eventually("half of the memory is held", || test.stage.entered().len() == 1);
-    assert_eq!(test.counts().memory_waits, 0);
-    // This client uses up the rest of the memory, gets the reserve and then becomes slow. In each window it sends
-    // enough to be within the limit for other clients.
-    let mut dawdler = test.connect();
-    dawdler.send(&request[..400 << 10]);
-    eventually("the reserve is taken", || test.counts().memory_waits > 0);
-    let mut sent = 400 << 10;
-    while sent < request.len() && dawdler.try_send(&request[sent..request.len().min(sent + (32 << 10))]) {
-        sent += 32 << 10;
-        thread::sleep(Duration::from_millis(70));
-    }
-    dawdler.assert_closed();
-    eventually("it is cut off", || test.counts().closed_slow_request == 1);
-    // The next client in the queue has the reserve now.
-    let mut next = test.connect();
-    next.send(&produce(1, None, 900 << 10));
-    assert!(next.frame().is_some());
-    test.stage.open("hold");
-    assert!(holder.frame().is_some());
-    drop((holder, next));
+fn a_request_that_trickles_in_loses_its_memory_to_a_waiting_one() {
+    let config =
+        SocketServerConfig { request_bytes_max: 32 << 20, request_read_timeout_ms: 6_000, ..config() };
+    let test = TestServer::start(SocketServerConfig {
+        queued_request_bytes_max: config.queued_request_bytes_min(),
+        ..config
+    });
+    let request = produce(1, None, 30 << 20);
+    let [mut slow, mut next] = [test.connect(), test.connect()];
+    let mut pieces = request.chunks(4 << 10).take(1_000);
+    pieces.by_ref().take(3).for_each(|piece| slow.send(piece));
+    eventually("it is admitted", || test.server.memory().used_peak >= 30 << 20);
+    let waiting = produce(1, None, 3 << 20);
+    let sender = thread::spawn(move || {
+        next.send(&waiting);
+        next.frame()
+    });
+    // This pace is enough for the read timeout.
+    let is_cut_off = pieces.any(|piece| {
+        thread::sleep(Duration::from_millis(50));
+        !slow.try_send(piece)
+    });
+    assert!(is_cut_off && sender.join().unwrap().is_some());
     test.assert_nothing_left();
 }
 

@@ -12,7 +12,7 @@ fn full_server() -> (TestServer, [Client; 2]) {
     let test = TestServer::start(config());
     let holders = [1, 2].map(|count| {
         let mut holder = test.connect();
-        holder.send(&produce(1, Some("hold"), 800 << 10));
+        holder.send(&produce(1, Some("hold"), 950 << 10));
         eventually("the request is held", || test.stage.entered().len() == count);
         holder
     });
@@ -27,25 +27,25 @@ fn until_waited(test: &TestServer, time: Duration) {
 fn a_small_request_passes_and_a_client_that_has_waited_is_throttled() {
     let (test, _holders) = full_server();
     let mut waiting = test.connect();
-    waiting.send(&produce(1, None, 40 << 10));
+    waiting.send(&produce(1, None, 80 << 10));
     until_waited(&test, Duration::from_secs(2));
     let mut quiet = test.connect();
     quiet.send(&produce(1, None, 20 << 10));
     assert_eq!(quiet.answer::<ProduceResponse>(9, 5).throttle_time_ms, 0);
     test.stage.open("hold");
     assert!(waiting.answer::<ProduceResponse>(9, 5).throttle_time_ms > 0);
-    waiting.send(&produce(1, None, 40 << 10));
+    waiting.send(&produce(1, None, 80 << 10));
     assert_eq!(waiting.answer::<ProduceResponse>(9, 5).throttle_time_ms, 0);
     let named = test.server.take_usage().into_iter().find(|(name, _)| &*name.client_id == "tests").unwrap();
     assert_eq!(named.0.user.as_deref(), Some("ANONYMOUS"));
-    assert!(named.1.bytes_in > 40 << 10, "{named:?}");
+    assert!(named.1.bytes_in > 80 << 10, "{named:?}");
 }
 
 #[test]
 fn the_write_of_a_client_that_has_given_up_is_dropped_unless_it_expects_no_response() {
     for (acks, handled, abandoned) in [(-1, 2, 1), (0, 3, 0)] {
         let (test, holders) = full_server();
-        test.connect().send(&produce(acks, None, 40 << 10));
+        test.connect().send(&produce(acks, None, 80 << 10));
         until_waited(&test, Duration::from_secs(1));
         test.stage.open("hold");
         drop(holders);
@@ -55,15 +55,43 @@ fn the_write_of_a_client_that_has_given_up_is_dropped_unless_it_expects_no_respo
 }
 
 #[test]
-fn a_client_that_stops_sending_keeps_only_what_it_has_filled_and_can_go_on() {
-    let test = TestServer::start(config());
-    let request = produce(1, None, 700 << 10);
-    let mut slow = test.connect();
-    slow.send(&request[..10_000]);
-    eventually("the rest is returned", || test.server.memory().used == 10_000);
-    assert!(test.server.memory().used_peak >= 700 << 10);
-    slow.send(&request[10_000..]);
-    assert!(slow.frame().is_some());
+fn large_requests_are_admitted_whole_and_hold_up_no_ordinary_one() {
+    let config =
+        SocketServerConfig { request_bytes_max: 4 << 20, request_read_timeout_ms: 3_600_000, ..config() };
+    let test = TestServer::start(SocketServerConfig {
+        queued_request_bytes_max: config.queued_request_bytes_min(),
+        ..config
+    });
+    let request = produce(1, None, 3 << 20);
+    let [mut first, mut second, mut ordinary] = [(); 3].map(|()| test.connect());
+    first.send(&request[..10_000]);
+    eventually("the first is admitted", || test.server.memory().used == request.len() as u64);
+    second.send(&request[..10_000]);
+    until_waited(&test, Duration::ZERO);
+    assert_eq!(test.server.memory().used, request.len() as u64);
+    ordinary.send(&produce(1, None, 1 << 20));
+    assert!(ordinary.frame().is_some());
+    for client in [&mut first, &mut second] {
+        client.send(&request[10_000..]);
+        assert!(client.frame().is_some());
+    }
+}
+
+#[test]
+fn an_oversized_produce_request_is_answered_without_being_held() {
+    for (request_bytes_max, len) in [(1 << 20, 5 << 20), (4_096, 4_100)] {
+        let test = TestServer::start(SocketServerConfig { request_bytes_max, ..config() });
+        let mut client = test.connect();
+        client.send(
+            &[produce(1, None, 3_000), produce(1, None, 3_000), produce(1, None, len), script("now", 6)]
+                .concat(),
+        );
+        for _ in 0..3 {
+            client.answer::<ProduceResponse>(9, 5);
+        }
+        client.scripted_answer(6);
+        assert!(test.server.memory().used_peak < 256 << 10);
+    }
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn log_budget(config: &NodeConfig, derived: &DerivedSettings) {
         "memory budget"
     );
     if server.queued_request_bytes_max.saturating_add(compaction).saturating_add(remote_cache)
-        > derived.memory.bytes / 4 * 3
+        > derived.memory.bytes / 8 * 7
     {
         tracing::warn!(
             "the settings allow more memory than this node has; remove or lower socket.request.max.bytes, \

@@ -24,8 +24,6 @@ use crate::settings::node_config::NodeConfig;
 use crate::settings::origin::Origin;
 use crate::settings::sources::LoadedSettings;
 
-/// The value of `queued.max.request.bytes` if it is -1 or 0 and the node has enough memory, in bytes.
-const QUEUED_BYTES_DEFAULT: u64 = 512 << 20;
 /// The fixed part of the write window for each core: about what a core replicates in a tenth of a second.
 const WRITE_WINDOW_BYTES_PER_CORE: f64 = (8 << 20) as f64;
 /// The most that a codec takes for an ordinary batch: the window of zstd up to level 19.
@@ -79,6 +77,7 @@ impl DerivedSettings {
                 // No bytes and one byte both mean one batch at a time.
                 partition_bytes_max: number::<u32>(settings, keys::REPLICA_FETCH_MAX_BYTES).max(1),
                 streams_per_leader: number(settings, keys::NUM_REPLICA_FETCHERS),
+                batch_memory_bytes: memory.largest_message(),
             },
             coordinators: CoordinatorsConfig {
                 groups: groups(settings),
@@ -212,9 +211,7 @@ fn socket_server(settings: &ServerSettings, memory: MemoryBudget) -> SocketServe
         // Kafka takes -1 and 0 for no limit, but here a default limit applies.
         Ok(_) | Err(_) => {
             let within_budget = socket_server.queued_request_bytes_with(memory.share(MemoryShare::Requests));
-            let usual =
-                socket_server.queued_request_bytes_with(settings.unsigned(keys::SOCKET_REQUEST_MAX_BYTES));
-            within_budget.min(QUEUED_BYTES_DEFAULT.max(usual)).max(socket_server.queued_request_bytes_min())
+            within_budget.max(socket_server.queued_request_bytes_min())
         }
     };
     socket_server
@@ -242,6 +239,7 @@ fn data(settings: &ServerSettings, memory: MemoryBudget, codec_threads: usize) -
             .min(DataConfig::default().fetch_session_bytes_max),
         waiting_fetch_bytes_max: memory.share_len(MemoryShare::WaitingFetches),
         codec_bytes_max: (codec_memory / codec_threads).max(CODEC_BYTES) as u64,
+        configs_response_bytes_max: memory.share_len(MemoryShare::LargestMessage),
     }
 }
 
@@ -382,7 +380,14 @@ fn share_state(settings: &ServerSettings) -> ShareCoordinatorConfig {
 
 fn control(settings: &ServerSettings) -> ControlConfig {
     let session_timeout_ms: u32 = number(settings, keys::BROKER_SESSION_TIMEOUT_MS);
-    let session_timeout_max_ms: u32 = number(settings, keys::KLAMM_BROKER_SESSION_TIMEOUT_MAX_MS);
+    // As in Kafka, a configured timeout is exact. It adapts only if its maximum is configured too.
+    let is_exact = settings.given(keys::BROKER_SESSION_TIMEOUT_MS).is_some()
+        && settings.given(keys::KLAMM_BROKER_SESSION_TIMEOUT_MAX_MS).is_none();
+    let session_timeout_max_ms = if is_exact {
+        session_timeout_ms
+    } else {
+        number(settings, keys::KLAMM_BROKER_SESSION_TIMEOUT_MAX_MS)
+    };
     ControlConfig {
         num_partitions: number(settings, keys::NUM_PARTITIONS),
         default_replication_factor: number(settings, keys::DEFAULT_REPLICATION_FACTOR),
@@ -391,8 +396,7 @@ fn control(settings: &ServerSettings) -> ControlConfig {
         write_caching: settings.get(keys::KLAMM_WRITE_CACHING),
         delete_topic_enable: settings.get(keys::DELETE_TOPIC_ENABLE),
         session_timeout_ms,
-        // Only the default can be below the minimum.
-        session_timeout_max_ms: session_timeout_max_ms.max(session_timeout_ms),
+        session_timeout_max_ms,
         heartbeat_interval_ms: number(settings, keys::BROKER_HEARTBEAT_INTERVAL_MS),
         silence_timeout_ms: silence_timeout_ms(settings),
         rebalance_settle_ms: number(settings, keys::KLAMM_LEADER_REBALANCE_SETTLE_MS),
@@ -434,14 +438,18 @@ pub(crate) fn broker(
     BrokerConfig {
         properties: settings.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         replica_lag_time_max_ms: settings.get(keys::REPLICA_LAG_TIME_MAX_MS),
+        // This is page cache. Linux starts to write it back by itself at a tenth of the memory.
+        disk_backlog_bytes: (memory.bytes / 12 / config.log_dirs.len().max(1) as u64)
+            .clamp(16 << 20, 2 << 30),
         disk_hang_timeout_ms: Some(number::<u32>(settings, keys::KLAMM_DISK_HANG_TIMEOUT_MS))
             .filter(|millis| *millis > 0)
             .map(|millis| millis.max(HANG_TIMEOUT_LEAST_MS)),
         recovery_threads_per_dir: number(settings, keys::NUM_RECOVERY_THREADS_PER_DATA_DIR),
         open_files_max,
         replication_buffer_bytes: Some(memory.share_len(MemoryShare::Replication)),
-        // No request is served during a replay.
-        journal_memory_bytes: memory.share(MemoryShare::Requests),
+        request_bytes_max: number(settings, keys::SOCKET_REQUEST_MAX_BYTES),
+        batch_bytes_max: memory.largest_message().max(number(settings, keys::SOCKET_REQUEST_MAX_BYTES)),
+        journal_memory_bytes: memory.share(MemoryShare::JournalReplay),
         retention_interval_ms: settings.get(keys::LOG_RETENTION_CHECK_INTERVAL_MS),
         checkpoint_interval_ms: settings.get(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
         high_watermark_interval_ms: settings.get(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),
@@ -511,10 +519,13 @@ mod tests {
     fn the_limits_of_clients_follow_the_memory_budget_and_the_given_settings() {
         let server = |bytes, given: &[&str]| socket_server(&load(given).settings, MemoryBudget { bytes });
         let large = server(8 << 30, &["socket.receive.buffer.bytes=-1"]);
-        assert_eq!(large.queued_request_bytes_max, QUEUED_BYTES_DEFAULT);
+        for (budget, expected) in [(256, [15, 32]), (1_024, [106, 533]), (4_096, [234, 1_173])] {
+            let config = server(budget << 20, &["socket.request.max.bytes=33554432"]);
+            assert_eq!([config.ordinary_request_bytes() >> 20, config.large_request_bytes() >> 20], expected);
+        }
         assert_eq!((large.send_buffer_bytes, large.receive_buffer_bytes), (None, None));
         let small = server(128 << 20, &["socket.send.buffer.bytes=102400", "klamm.worker.threads=7"]);
-        assert_eq!(small.shared_request_bytes(), 8 << 20);
+        assert_eq!(small.ordinary_request_bytes(), 8 << 20);
         assert_eq!((small.send_buffer_bytes, small.threads), (Some(102_400), 7));
         assert_eq!(server(64 << 20, &[]).validate(), Ok(()));
     }

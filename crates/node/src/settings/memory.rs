@@ -1,7 +1,7 @@
 //! Divides the memory of a node among the kinds of work that grow with its load.
 //!
-//! The shares add up to about five sixths, and no load fills them all. The rest is for the program, what the allocator keeps for reuse,
-//! and the state of partitions, groups and connections. The page cache gets whatever is not in use.
+//! Each share is a limit, and memory that is not in use serves as page cache. The shares that large messages can fill
+//! together leave room for the binary, the allocator, and the state of partitions, groups and connections.
 
 use klamm_config::{ServerSettings, keys};
 use klamm_os::ResourceLimits;
@@ -15,12 +15,17 @@ const REMOTE_CACHE_BYTES_MIN: u64 = 16 << 20;
 /// On a node with less, the receive buffers with which Linux begins would fill the memory at a thousand producers.
 const SMALL_NODE_BYTES: u64 = 256 << 20;
 const SMALL_RECEIVE_BUFFER_BYTES: u64 = 16 << 10;
+/// Requests get more than their least share only from what a node has beyond this.
+const OTHER_WORK_BYTES: u64 = 384 << 20;
 
 /// A kind of work with a share of the memory.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum MemoryShare {
     Requests,
-    LargestRequest,
+    /// The limit for one request, one recompressed batch, one DescribeConfigs response, and for all large batches that
+    /// followers receive.
+    LargestMessage,
+    JournalReplay,
     DecodedRequests,
     Responses,
     SocketBuffers,
@@ -49,13 +54,22 @@ impl MemoryBudget {
     pub(crate) fn share(self, share: MemoryShare) -> u64 {
         use MemoryShare::*;
         let parts = match share {
+            // Large requests hold their memory while they cross slow links, so they need most of a mid-sized node.
+            Requests => {
+                let spare = self.bytes.saturating_sub(OTHER_WORK_BYTES);
+                return spare.clamp(self.bytes / 16 * 3, OTHER_WORK_BYTES + self.bytes / 4);
+            }
             SocketBuffers => 6,
-            LargestRequest => 4,
+            LargestMessage => 4,
             Replication => 3,
-            Requests | DecodedRequests | Codecs | Compaction | RemoteCache => 2,
+            JournalReplay | DecodedRequests | Codecs | Compaction | RemoteCache => 2,
             Responses | FetchSessions | WaitingFetches | Schemas => 1,
         };
         self.bytes / 32 * parts
+    }
+
+    pub(crate) fn largest_message(self) -> u32 {
+        u32::try_from(self.share(MemoryShare::LargestMessage)).unwrap_or(u32::MAX)
     }
 
     pub(crate) fn share_len(self, share: MemoryShare) -> usize {
@@ -70,7 +84,7 @@ pub(crate) fn fit_defaults(settings: &mut ServerSettings) {
     let receive_buffer = if budget.bytes < SMALL_NODE_BYTES { SMALL_RECEIVE_BUFFER_BYTES } else { u64::MAX };
     for (key, bytes) in [
         (keys::SOCKET_RECEIVE_BUFFER_BYTES, receive_buffer),
-        (keys::SOCKET_REQUEST_MAX_BYTES, budget.share(MemoryShare::LargestRequest)),
+        (keys::SOCKET_REQUEST_MAX_BYTES, budget.share(MemoryShare::LargestMessage)),
         (keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE, budget.share(MemoryShare::Compaction)),
         (keys::KLAMM_REMOTE_CACHE_BYTES, budget.share(MemoryShare::RemoteCache).max(REMOTE_CACHE_BYTES_MIN)),
     ] {

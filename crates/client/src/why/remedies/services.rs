@@ -58,6 +58,7 @@ pub(super) fn remedies(code: AlarmCode, alarms: &[(BrokerId, &BrokerAlarm)]) -> 
         ),
         AlarmCode::VoterMissing => for_missing_voters(alarms),
         AlarmCode::DeadLettersFailing => for_dead_letters(first),
+        AlarmCode::MessageLimitTooHigh => for_message_limits(alarms),
         AlarmCode::Overloaded => for_overload(command),
         _ => Vec::new(),
     }
@@ -71,6 +72,16 @@ fn with_commands(remedy: Remedy, alarms: &[(BrokerId, &BrokerAlarm)]) -> Remedy 
         return remedy.act("do what the message says");
     }
     commands.into_iter().fold(remedy, Remedy::run)
+}
+
+fn for_message_limits(alarms: &[(BrokerId, &BrokerAlarm)]) -> Vec<Remedy> {
+    vec![
+        with_commands(Remedy::when("no message is that large"), alarms),
+        Remedy::when("you need such messages").act(
+            "give each broker eight times that much memory, raise socket.request.max.bytes above the message size, and \
+             restart the brokers one by one",
+        ),
+    ]
 }
 
 fn for_missing_voters(alarms: &[(BrokerId, &BrokerAlarm)]) -> Vec<Remedy> {

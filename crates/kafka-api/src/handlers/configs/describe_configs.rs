@@ -25,6 +25,7 @@ use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::configs::alarms;
 use crate::handlers::configs::alarms::Alarms;
+use crate::handlers::configs::encoded_results::EncodedResults;
 use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::mirrors;
 use crate::handlers::configs::node_versions;
@@ -42,7 +43,9 @@ use crate::handlers::configs::trash_room;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 use crate::handlers::records::data_plane::DataPlane;
 
-/// The approximate memory limit of a response, unless the cluster has so many topics that they need more.
+/// Once the results of a response weigh this much, further ones are encoded at once.
+const UNENCODED_BYTES_MAX: usize = 256 << 10;
+/// The most that the results of a response may [weigh](weight), unless the cluster has so many topics that they need more.
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 /// More than the settings of a topic take in a response, with their synonyms.
 const TOPIC_BYTES_MAX: usize = 16 << 10;
@@ -232,9 +235,13 @@ impl DescribeConfigsHandler {
         view: &ConfigView,
         resources: Vec<DescribeConfigsResource>,
         detail: Detail,
-    ) -> Vec<DescribeConfigsResult> {
+        version: i16,
+    ) -> Response<DescribeConfigsResponse> {
         let mut named = HashSet::new();
-        let mut results = Vec::with_capacity(resources.len());
+        let mut results = Vec::new();
+        let mut encoded = EncodedResults::default();
+        let memory_max =
+            self.plane.as_ref().map_or(usize::MAX, |plane| plane.config.configs_response_bytes_max);
         let mut bytes = 0;
         let bytes_max =
             ANSWER_BYTES_MAX.max(self.cluster.metadata.image().topics.topic_count() * TOPIC_BYTES_MAX);
@@ -242,12 +249,26 @@ impl DescribeConfigsHandler {
             if !named.insert((resource.resource_type, resource.resource_name.clone())) {
                 continue;
             }
-            let result =
-                if bytes < bytes_max { self.result(view, resource, detail) } else { too_much(resource) };
+            let result = if bytes < bytes_max && encoded.bytes < memory_max {
+                self.result(view, resource, detail)
+            } else {
+                too_much(resource)
+            };
             bytes += result.configs.iter().map(weight).sum::<usize>();
-            results.push(result);
+            // ACLs may still remove entries from the results of private resources.
+            if bytes < UNENCODED_BYTES_MAX || PrivateResource::from_code(result.resource_type).is_some() {
+                results.push(result);
+            } else if encoded.push(version, result).is_none() {
+                return Response::CloseConnection;
+            }
         }
-        results
+        match encoded.items.count {
+            0 => response(results),
+            _ => Response::WithItems(
+                DescribeConfigsResponse { throttle_time_ms: 0, results },
+                Box::new(encoded.items),
+            ),
+        }
     }
 
     fn result(
@@ -292,8 +313,9 @@ impl Handler for DescribeConfigsHandler {
             documentation: request.include_documentation && context.version >= 3,
         };
         let mut resources = request.resources;
-        self.describe_slow(&mut resources)
-            .unwrap_or_else(|| PendingResponse::ready(response(self.results(&view, resources, detail))))
+        self.describe_slow(&mut resources).unwrap_or_else(|| {
+            PendingResponse::ready(self.results(&view, resources, detail, context.version))
+        })
     }
 }
 

@@ -1,4 +1,6 @@
+use futures_util::FutureExt as _;
 use klamm_metadata::{ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults};
+use klamm_protocol::{Budget, Reader, Writer};
 use klamm_types::BrokerId;
 
 use super::*;
@@ -194,7 +196,19 @@ fn an_answer_is_bounded_and_repeats_nothing() {
     let ask = |resources| {
         let request =
             DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: true };
-        answer(handler.handle(context_of::<DescribeConfigsRequest>(4), request)).results
+        match handler.handle(context_of::<DescribeConfigsRequest>(4), request).into_response().now_or_never()
+        {
+            Some(Response::Message(response)) => response.results,
+            Some(Response::WithItems(response, items)) => {
+                let mut writer = Writer::new();
+                writer.extend_next_array(*items);
+                response.encode(4, &mut writer).unwrap();
+                let bytes = writer.finish().unwrap().into_bytes().unwrap();
+                let mut reader = Reader::new(&bytes, Budget::for_response(bytes.len()));
+                DescribeConfigsResponse::decode(4, &mut reader).unwrap().results
+            }
+            other => panic!("{other:?}"),
+        }
     };
     assert_eq!(ask(vec![group("g".to_owned()); 1_000]).len(), 1);
     let results = ask((0..30_000).map(|number| group(number.to_string())).collect());

@@ -170,7 +170,10 @@ mod tests {
         let pending = handler.handle(context::<InitProducerIdRequest>(5), request);
         match outcome(pending).await {
             Response::Message(response) => response,
-            Response::WithFiles(..) | Response::NotExpected | Response::CloseConnection => {
+            Response::WithFiles(..)
+            | Response::WithItems(..)
+            | Response::NotExpected
+            | Response::CloseConnection => {
                 panic!("there is a response")
             }
         }

@@ -53,7 +53,9 @@ fn in_memory(answer: Response<FetchResponse>) -> FetchResponse {
     let (mut response, files) = match answer {
         Response::Message(response) => return response,
         Response::WithFiles(response, files) => (response, files),
-        Response::NotExpected | Response::CloseConnection => panic!("there is a response"),
+        Response::WithItems(..) | Response::NotExpected | Response::CloseConnection => {
+            panic!("there is a response")
+        }
     };
     for data in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if let Some(Records::One(Payload::External(External { token, len }))) = data.records {

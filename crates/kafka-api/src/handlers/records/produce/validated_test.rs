@@ -105,7 +105,7 @@ async fn large_and_transactional_batches_are_held_too() {
     let noise: String =
         (0..90_000_u32).map(|i| char::from(33 + (i.wrapping_mul(i ^ 0x9e37) >> 7) as u8 % 90)).collect();
     let large = || compressed(Codec::Lz4, &[&format!("{SECOND}{noise}")]);
-    assert!(large().len() > super::super::INLINE_BYTES_MAX);
+    assert!(large().len() > super::super::memory::INLINE_BYTES_MAX);
     assert_eq!(code(&test, large()).await, ErrorCode::InvalidRecord);
     assert_eq!(code(&test, of_producer(0, SECOND, true)).await, ErrorCode::InvalidRecord);
     register(&test, 2);

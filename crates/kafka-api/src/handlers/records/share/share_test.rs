@@ -244,7 +244,9 @@ impl Fetched {
         let (response, files) = match response {
             Response::Message(response) => (response, crate::FilePayloads::default()),
             Response::WithFiles(response, files) => (response, files),
-            Response::NotExpected | Response::CloseConnection => panic!("there is a response"),
+            Response::WithItems(..) | Response::NotExpected | Response::CloseConnection => {
+                panic!("there is a response")
+            }
         };
         let mut copied = Vec::new();
         let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions).map(|data| {
