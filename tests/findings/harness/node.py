@@ -18,6 +18,8 @@ class Node:
         self.file = home / "server.properties"
         self.env = dict(env)
         self.settings: dict[str, str] = {}
+        # A command that prepares the process, and then executes its arguments.
+        self.launcher: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
         home.mkdir(parents=True, exist_ok=True)
 
@@ -38,7 +40,7 @@ class Node:
         """Starts the process, and does not wait for it."""
         assert not self.is_running(), f"node {self.id} runs already"
         with (self.home / "log").open("ab") as log:
-            command = ["klamm", "server", "--config", str(self.file)]
+            command = [*self.launcher, "klamm", "server", "--config", str(self.file)]
             self.process = subprocess.Popen(command, env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def stop(self) -> None:

@@ -3,6 +3,7 @@
 
 mod churn;
 mod crowds;
+mod large_messages;
 
 use klamm_client::{Admin, NewTopic};
 use klamm_tests::setup;

@@ -15,6 +15,7 @@
 //! The records in a response are not copied from the transport's buffer. The windows of the stream limit the
 //! data in flight: a session reads its next message after the partitions have processed the last one.
 
+mod batch_memory;
 mod in_flight;
 mod move_throttle;
 mod peers;
@@ -40,6 +41,7 @@ use tokio_util::sync::CancellationToken;
 use crate::partition::{FollowerFetches, PartitionHandle};
 use crate::supervision::essential;
 
+use batch_memory::BatchMemory;
 pub(crate) use move_throttle::MoveThrottle;
 pub use peers::MetadataPeers;
 use session::{Session, SessionTask};
@@ -75,6 +77,11 @@ pub trait Peers: Send + Sync + fmt::Debug {
         None
     }
 
+    /// The cap on `replica.fetch.max.bytes`, if the memory is limited.
+    fn fetch_bytes_max(&self) -> Option<u32> {
+        None
+    }
+
     /// Whether a move adds this broker's replica of `partition`.
     fn is_added_here(&self, _partition: &PartitionHandle) -> bool {
         false
@@ -89,11 +96,13 @@ pub struct FetcherConfig {
     /// `replica.fetch.max.bytes`: the maximum size of one partition's batches in a response, unless its first
     /// batch alone is larger.
     pub partition_bytes_max: u32,
+    /// The memory for batches that arrive in parts, from all leaders together.
+    pub batch_memory_bytes: u32,
 }
 
 impl Default for FetcherConfig {
     fn default() -> Self {
-        Self { streams_per_leader: 1, partition_bytes_max: 1 << 20 }
+        Self { streams_per_leader: 1, partition_bytes_max: 1 << 20, batch_memory_bytes: 1 << 30 }
     }
 }
 
@@ -104,6 +113,7 @@ pub(crate) struct Context {
     pub(crate) config: FetcherConfig,
     pub(crate) channels: ChannelPool,
     pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) batch_memory: BatchMemory,
     pub(crate) throttle: Throttle,
     pub(crate) move_throttle: MoveThrottle,
 }
@@ -173,6 +183,7 @@ impl ReplicaFetchers {
         peers: Arc<dyn Peers>,
     ) -> Self {
         let context = Arc::new(Context {
+            batch_memory: BatchMemory::new(config.batch_memory_bytes),
             identity,
             config,
             channels,
@@ -245,7 +256,7 @@ impl Shared {
         let Sessions { by_stream, tasks } = &mut *self.sessions();
         let tasks = tasks.as_mut()?;
         let session = by_stream.entry((leader, stream)).or_insert_with(|| {
-            let session = Arc::new(Session::new(leader));
+            let session = Arc::new(Session::new(leader, self.context.batch_memory.clone()));
             let task = SessionTask::new(Arc::clone(&session), Arc::clone(&self.context));
             tasks.spawn_on(essential("a fetcher", task.run(self.shutdown.clone())), &self.runtime);
             session

@@ -14,6 +14,7 @@
 mod lags;
 mod logs;
 mod order;
+mod parts;
 mod reader;
 mod responses;
 mod session;
@@ -40,12 +41,14 @@ use crate::blocking::run_blocking;
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::throttle::{self, Throttle};
+use crate::replication::handover::{Outgoing, drain};
+use crate::replication::memory::PeerMemory;
 use crate::storage::disks::Disk;
 
 pub use lags::measure_lags;
 use session::FollowerSession;
 
-/// How many messages wait for the transport. Each has at most about 1 MiB, unless a batch is larger.
+/// How many messages wait for the transport. Each has at most about 1 MiB, or `replica.fetch.max.bytes`.
 const RESPONSES_WAITING_MAX: usize = 2;
 
 /// The partitions of a broker, for its followers.
@@ -71,6 +74,16 @@ pub trait HostedPartitions: Send + Sync + fmt::Debug {
     /// that their topics' `leader.replication.throttled.replicas` name; `None` for any number.
     fn leader_rate(&self) -> Option<u64> {
         None
+    }
+
+    /// The cap on messages and on a follower's `replica.fetch.max.bytes`, if the memory is limited.
+    fn fetch_bytes_max(&self) -> Option<usize> {
+        None
+    }
+
+    /// Whether this broker has acknowledged records before they were replicated.
+    fn needs_hand_over(&self) -> bool {
+        false
     }
 
     /// Whether this broker sends consumers to its followers (`replica.selector.class`).
@@ -129,6 +142,14 @@ impl HostedPartitions for ReplicaManager {
 
     fn leader_rate(&self) -> Option<u64> {
         throttle::rate(&self.image(), self.node_id(), throttle::LEADER_RATE)
+    }
+
+    fn fetch_bytes_max(&self) -> Option<usize> {
+        Some(PeerMemory::of(self.config.replication_buffer_bytes?, &self.image()).fetch_bytes())
+    }
+
+    fn needs_hand_over(&self) -> bool {
+        Self::needs_hand_over(self)
     }
 
     fn redirects_consumers(&self) -> bool {
@@ -259,7 +280,23 @@ impl Replication for ReplicaService {
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
-        Ok(Response::new(*self.shared.ping_response.borrow()))
+        let needs_hand_over = self.shared.context.hosted.needs_hand_over();
+        Ok(Response::new(pb::PingResponse { needs_hand_over, ..*self.shared.ping_response.borrow() }))
+    }
+
+    async fn hand_over(
+        &self,
+        request: Request<pb::HandOverRequest>,
+    ) -> Result<Response<pb::HandOverResponse>, Status> {
+        let (peer, request) = LinkPeer::split(request);
+        let successor = self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
+        let outgoing = request.partitions.iter().filter_map(|one| {
+            let topic = TopicId(one.topic_id.as_ref().try_into().ok()?);
+            let partition = self.shared.context.hosted.hosted(topic, PartitionId(one.partition))?;
+            Some(Outgoing { partition, successor, epoch: LeaderEpoch(one.leader_epoch) })
+        });
+        drain(outgoing.collect()).await;
+        Ok(Response::new(pb::HandOverResponse {}))
     }
 
     async fn cleaned_offsets(

@@ -84,7 +84,8 @@ async fn a_new_leader_has_all_that_was_acknowledged_and_the_old_one_falls_into_l
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_larger_than_every_limit_still_moves() {
-    let config = FetcherConfig { partition_bytes_max: 1000, ..FetcherConfig::default() };
+    let config =
+        FetcherConfig { partition_bytes_max: 1000, batch_memory_bytes: 1000, ..FetcherConfig::default() };
     let cluster = Cluster::wired(&IDS, config).await;
     let settings = [("min.insync.replicas", "3"), ("max.message.bytes", "20000000")];
     cluster.create_topic(&IDS, &settings).await;

@@ -10,11 +10,12 @@
 
 use std::collections::VecDeque;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use foldhash::{HashMap, HashMapExt as _};
 use klamm_pb::replication::v1 as pb;
 use klamm_replica::{FetchId, FollowerFetch};
 
+use super::batch_memory::{BatchBuffer, BatchMemory};
 use super::throttle::Admission;
 use super::wire::{PartitionKey, WireError, continued, fetch_to_pb};
 
@@ -34,7 +35,8 @@ pub(crate) struct InFlightFetch<P> {
     /// The bytes that the throttle of moves has granted to it.
     pub(crate) granted_bytes: Option<u32>,
     stage: Stage,
-    parts: Option<PartialBatch>,
+    /// The parts of a batch that does not fit into one message, as far as they have come.
+    parts: Option<BatchBuffer>,
 }
 
 /// What the leader knows of a fetch.
@@ -44,13 +46,6 @@ enum Stage {
     Sent,
     /// The leader has assumed it after its previous response.
     Continued,
-}
-
-/// The parts of a batch that does not fit into one message, as far as they have come.
-#[derive(Debug)]
-struct PartialBatch {
-    bytes: BytesMut,
-    size_max: usize,
 }
 
 /// All fetches that wait for one leader broker; at most one of each partition.
@@ -69,6 +64,7 @@ pub(crate) struct InFlightFetches<P> {
     /// What the leader has assumed for ids on the wire whose replica has not fetched again yet.
     assumed: HashMap<u64, (PartitionKey, FollowerFetch)>,
     last_wire_id: u64,
+    memory: BatchMemory,
 }
 
 /// The result of receiving a part of a response.
@@ -78,12 +74,14 @@ pub(crate) enum Received<P> {
     Whole(InFlightFetch<P>, Bytes),
     /// More is to come.
     Part,
+    /// There is no memory for `size` bytes. The fetch has a new id, and waits for [`InFlightFetches::resume`].
+    Deferred { wire_id: u64, size: usize },
     /// The fetch is no longer pending.
     Unwanted,
 }
 
 impl<P> InFlightFetches<P> {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(memory: BatchMemory) -> Self {
         Self {
             by_wire_id: HashMap::new(),
             by_partition: HashMap::new(),
@@ -93,6 +91,7 @@ impl<P> InFlightFetches<P> {
             flushed: HashMap::new(),
             assumed: HashMap::new(),
             last_wire_id: 0,
+            memory,
         }
     }
 
@@ -279,6 +278,8 @@ impl<P> InFlightFetches<P> {
             self.ignore(wire_id);
             return Ok(Received::Unwanted);
         };
+        // Compaction may have changed the batch for which a resumed fetch has its buffer.
+        fetch.parts.take_if(|parts| parts.bytes.is_empty() && (!continues || size != Some(parts.size_max)));
         if !continues && fetch.parts.is_none() {
             let fetch = self.take(wire_id);
             return Ok(fetch.map_or(Received::Unwanted, |fetch| Received::Whole(fetch, batches)));
@@ -286,8 +287,11 @@ impl<P> InFlightFetches<P> {
         let parts = match &mut fetch.parts {
             Some(parts) => parts,
             parts @ None => {
-                let size_max = size.ok_or(WireError::PartTooSmall { fetch_id: wire_id })?;
-                parts.insert(PartialBatch { bytes: BytesMut::new(), size_max })
+                let size = size.ok_or(WireError::PartTooSmall { fetch_id: wire_id })?;
+                let Some(buffer) = self.memory.try_reserve(size) else {
+                    return Ok(self.defer(wire_id, size));
+                };
+                parts.insert(buffer)
             }
         };
         if parts.bytes.len() + batches.len() > parts.size_max {
@@ -298,8 +302,28 @@ impl<P> InFlightFetches<P> {
             return Ok(Received::Part);
         }
         let Some(mut fetch) = self.take(wire_id) else { return Ok(Received::Unwanted) };
-        let bytes = fetch.parts.take().map(|parts| parts.bytes.freeze()).unwrap_or_default();
+        let bytes = fetch.parts.take().map(Bytes::from_owner).unwrap_or_default();
         Ok(Received::Whole(fetch, bytes))
+    }
+
+    /// Cancels a fetch on the leader. It gets a new id, since further parts may be on their way.
+    fn defer(&mut self, old_id: u64, size: usize) -> Received<P> {
+        let Some(fetch) = self.take(old_id) else { return Received::Unwanted };
+        self.cancelled.push(old_id);
+        self.last_wire_id += 1;
+        let wire_id = self.last_wire_id;
+        self.by_partition.insert(fetch.key, wire_id);
+        // In this stage its flushes are still reported, for which producers wait.
+        self.by_wire_id.insert(wire_id, InFlightFetch { stage: Stage::Sent, ..fetch });
+        Received::Deferred { wire_id, size }
+    }
+
+    /// Sends a deferred fetch again, if it is still pending. Must not be called after its stream was lost.
+    pub(crate) fn resume(&mut self, wire_id: u64, buffer: BatchBuffer) {
+        if let Some(fetch) = self.by_wire_id.get_mut(&wire_id) {
+            fetch.parts = Some(buffer);
+            self.unsent.push_back(wire_id);
+        }
     }
 
     /// Takes all fetches, sent or not.

@@ -30,7 +30,7 @@ fn sent(fetches: &mut InFlightFetches<()>) -> Vec<(u64, i64)> {
 
 #[test]
 fn a_fetch_is_sent_once_and_answered_once() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Free);
     assert_eq!(sent(&mut fetches), [(1, 10), (2, 20)]);
@@ -42,7 +42,7 @@ fn a_fetch_is_sent_once_and_answered_once() {
 
 #[test]
 fn held_fetches_are_released_in_turn_and_ask_for_what_was_granted() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Held);
     fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Held);
     assert!(fetches.take_request().is_none());
@@ -55,7 +55,7 @@ fn held_fetches_are_released_in_turn_and_ask_for_what_was_granted() {
 
 #[test]
 fn a_new_fetch_replaces_the_earlier_one_of_its_partition() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     fetches.add(key(0), (), FetchId(2), fetch(11), Admission::Free);
     assert_eq!(sent(&mut fetches), [(2, 11)]);
@@ -66,7 +66,7 @@ fn a_new_fetch_replaces_the_earlier_one_of_its_partition() {
 
 #[test]
 fn cancelling_tells_the_leader_only_of_what_it_knows() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     assert!(!fetches.cancel(key(0), FetchId(1)));
     assert!(fetches.take_request().is_none() && fetches.len() == 0);
@@ -80,7 +80,7 @@ fn cancelling_tells_the_leader_only_of_what_it_knows() {
 
 #[test]
 fn a_lost_stream_voids_what_was_sent_and_in_part_received() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Free);
     assert_eq!(sent(&mut fetches).len(), 2);
@@ -103,7 +103,7 @@ fn a_higher_flushed_offset_reaches_the_leader_once_whatever_became_of_the_fetch(
         [request.fetches, request.flushed]
             .map(|of| of.iter().filter_map(|f| f.flushed_offset).collect::<Vec<_>>())
     };
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     fetches.report_flushed(key(0), flushed(1));
     assert_eq!(offsets(&mut fetches), [vec![1], vec![]], "not sent yet");
@@ -131,7 +131,7 @@ fn batch_of(size: usize) -> Bytes {
 
 #[test]
 fn parts_of_a_large_batch_become_one() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     let batch = batch_of(1000);
     assert!(matches!(fetches.receive(1, batch.slice(..400), true), Ok(Received::Part)));
@@ -144,7 +144,7 @@ fn parts_of_a_large_batch_become_one() {
 
 #[test]
 fn parts_that_make_no_batch_are_refused() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     let short = Bytes::from_static(b"0123456789");
     assert!(matches!(fetches.receive(1, short, true), Err(WireError::PartTooSmall { fetch_id: 1 })));
@@ -158,7 +158,7 @@ fn parts_that_make_no_batch_are_refused() {
 
 #[test]
 fn what_is_held_goes_out_when_it_is_released() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Held);
     fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Held);
     assert!(fetches.take_request().is_none() && fetches.has_held());
@@ -170,7 +170,7 @@ fn what_is_held_goes_out_when_it_is_released() {
 
 #[test]
 fn what_waits_for_a_dead_leader_stays_bounded() {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     for id in 0..10_000 {
         fetches.add(key(0), (), FetchId(id), fetch(10), Admission::Free);
     }
@@ -180,7 +180,7 @@ fn what_waits_for_a_dead_leader_stays_bounded() {
 
 /// Answers the first fetch of partition 0 from offset 10 with records up to 12, and continues it.
 fn continued_fetches() -> InFlightFetches<()> {
-    let mut fetches = InFlightFetches::new();
+    let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     assert_eq!(sent(&mut fetches), [(1, 10)]);
     let answered = fetches.take(1).unwrap();
@@ -245,4 +245,35 @@ fn a_continuation_ends_with_an_early_response_and_with_its_stream() {
     fetches.add(key(0), (), FetchId(2), fetch(12), Admission::Free);
     fetches.on_stream_lost();
     assert_eq!(sent(&mut fetches), [(1, 12)], "a pending one is sent in full");
+}
+
+#[test]
+fn a_batch_without_memory_is_fetched_again_later_and_holds_up_nothing() {
+    let memory = BatchMemory::new(1 << 20);
+    let batch = batch_of(3 << 20);
+    let [mut first, mut second] = [(); 2].map(|()| InFlightFetches::new(memory.clone()));
+    for fetches in [&mut first, &mut second] {
+        fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
+        fetches.add(key(1), (), FetchId(1), fetch(20), Admission::Free);
+        sent(fetches);
+    }
+    assert!(matches!(first.receive(1, batch.slice(..400), true), Ok(Received::Part)));
+    let Ok(Received::Deferred { wire_id, size }) = second.receive(1, batch.slice(..400), true) else {
+        panic!("the memory is taken")
+    };
+    assert!(matches!(second.receive(1, batch.slice(400..), false), Ok(Received::Unwanted)));
+    assert!(matches!(second.receive(2, batch_of(1 << 20).slice(..400), true), Ok(Received::Part)));
+    second.report_flushed(key(0), FollowerFetch { flushed_offset: Offset(10), ..fetch(10) });
+    let request = second.take_request().unwrap();
+    assert_eq!((request.cancelled, request.flushed.len(), request.fetches.len()), (vec![1], 1, 0));
+
+    let appending = first.receive(1, batch.slice(400..), false);
+    assert!(memory.try_reserve(size).is_none());
+    drop(appending);
+    second.resume(wire_id, memory.try_reserve(size).unwrap());
+    assert_eq!(sent(&mut second), [(wire_id, 10)]);
+    assert!(matches!(second.receive(wire_id, batch.slice(..400), true), Ok(Received::Part)));
+    assert!(
+        matches!(second.receive(wire_id, batch.slice(400..), false), Ok(Received::Whole(_, whole)) if whole == batch)
+    );
 }

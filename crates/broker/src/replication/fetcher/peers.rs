@@ -13,12 +13,10 @@ use super::{Peers, throttle};
 use crate::controller::client::ControllerClient;
 use crate::metadata::MetadataCache;
 use crate::partition::PartitionHandle;
+use crate::replication::memory::PeerMemory;
 
 /// How long to try to report a dead broker. After that, its session with the controller has expired anyway.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
-/// What a leader buffers for one follower: the messages that are being read, waiting and being encoded.
-const SEND_BUFFER_BYTES: usize = 5 << 20;
-const WINDOW_BYTES_MIN: usize = 1 << 20;
 const SKIPS_TIERED: &str = "follower.fetch.last.tiered.offset.enable";
 
 /// Finds other brokers in the newest metadata, and reports to the active controller if one may be dead.
@@ -87,10 +85,11 @@ impl Peers for MetadataPeers {
     }
 
     fn window_bytes_max(&self) -> Option<u32> {
-        // A connection keeps its window, so the first one leaves room for a third broker.
-        let others = self.metadata.image().cluster.brokers().count().max(3) - 1;
-        let window = (self.buffer_bytes? / others).saturating_sub(SEND_BUFFER_BYTES);
-        u32::try_from(window.max(WINDOW_BYTES_MIN)).ok()
+        u32::try_from(PeerMemory::of(self.buffer_bytes?, &self.metadata.image()).window_bytes()).ok()
+    }
+
+    fn fetch_bytes_max(&self) -> Option<u32> {
+        u32::try_from(PeerMemory::of(self.buffer_bytes?, &self.metadata.image()).fetch_bytes()).ok()
     }
 
     fn is_added_here(&self, partition: &PartitionHandle) -> bool {

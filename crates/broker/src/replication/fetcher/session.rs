@@ -13,6 +13,7 @@ use klamm_rpc::{AddressError, RpcError, TrafficClass};
 use klamm_types::{Backoff, BrokerEpoch, BrokerId, Offset};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -20,6 +21,7 @@ use tonic::{Status, Streaming};
 use crate::blocking::run_blocking;
 use crate::partition::{FetchOutcome, PartitionHandle};
 
+use super::batch_memory::{BatchBuffer, BatchMemory};
 use super::in_flight::{InFlightFetch, InFlightFetches, Received};
 use super::throttle::Admission;
 use super::wire::{PartitionKey, WireError, fetch_error_from_pb};
@@ -64,9 +66,9 @@ struct State {
 }
 
 impl Session {
-    pub(crate) fn new(leader: BrokerId) -> Self {
+    pub(crate) fn new(leader: BrokerId, memory: BatchMemory) -> Self {
         let state = State {
-            fetches: InFlightFetches::new(),
+            fetches: InFlightFetches::new(memory),
             stream: 0,
             waker: None,
             failure: None,
@@ -280,6 +282,8 @@ pub(crate) struct SessionTask {
     /// The leader's broker epoch, once received.
     leader_incarnation: Option<BrokerEpoch>,
     emptying: Arc<Semaphore>,
+    /// The fetches of the current stream that wait for memory, with their ids on the wire.
+    deferred: JoinSet<(u64, BatchBuffer)>,
 }
 
 impl SessionTask {
@@ -290,6 +294,7 @@ impl SessionTask {
             backoff: klamm_rpc::jittered(Backoff::between_nodes()),
             leader_incarnation: None,
             emptying: Arc::new(Semaphore::new(EMPTYING_MAX)),
+            deferred: JoinSet::new(),
         }
     }
 
@@ -314,6 +319,7 @@ impl SessionTask {
             }
             self.leader_incarnation = None;
             let end = self.follow().await;
+            self.deferred = JoinSet::new();
             self.session.end_stream();
             if let StreamEnd::Error(error) = end {
                 self.on_stream_error(&error);
@@ -355,6 +361,11 @@ impl SessionTask {
             tokio::select! {
                 biased;
                 _ = hold_check.tick(), if self.session.has_held() => self.session.release_held(&self.context),
+                Some(Ok((wire_id, buffer))) = self.deferred.join_next(), if !self.deferred.is_empty() => {
+                    let mut state = self.session.state();
+                    state.fetches.resume(wire_id, buffer);
+                    wake(state);
+                }
                 message = stream.message() => match self.on_message(message).await {
                     Ok(()) => {}
                     Err(error) => return StreamEnd::Error(error),
@@ -385,7 +396,7 @@ impl SessionTask {
             cluster_id: identity.cluster_id().to_owned(),
             from_broker: identity.node_id().0,
             to_broker: leader.0,
-            partition_bytes_max: config.partition_bytes_max,
+            partition_bytes_max: config.partition_bytes_max.min(peers.fetch_bytes_max().unwrap_or(u32::MAX)),
             credits: CREDITS,
         };
         let requests = self.session.begin_stream(opening, Arc::clone(peers));
@@ -430,7 +441,7 @@ impl SessionTask {
         Ok(())
     }
 
-    fn on_answer(&self, answer: pb::PartitionResponse) -> Result<(), WireError> {
+    fn on_answer(&mut self, answer: pb::PartitionResponse) -> Result<(), WireError> {
         use pb::partition_response::Outcome;
         let fetch_id = answer.fetch_id;
         match answer.outcome.ok_or(WireError::NoOutcome { fetch_id })? {
@@ -446,18 +457,26 @@ impl SessionTask {
         Ok(())
     }
 
-    fn on_tiered(&self, fetch_id: u64, tiered: pb::TieredState) -> Result<(), WireError> {
+    fn on_tiered(&mut self, fetch_id: u64, tiered: pb::TieredState) -> Result<(), WireError> {
         let pb::TieredState { state, state_len, continues, log_start_offset } = tiered;
         let size = Some(state_len as usize);
         let received = self.session.state().fetches.receive_sized(fetch_id, state, continues, size)?;
         if let Received::Whole(InFlightFetch { partition, id, .. }, state) = received {
             let outcome = FetchOutcome::Tiered { state, log_start_offset: Offset(log_start_offset) };
             spawn_emptying(&self.emptying, partition, id, outcome);
+        } else if let Received::Deferred { wire_id, size } = received {
+            self.on_deferred(wire_id, size);
         }
         Ok(())
     }
 
-    fn on_records(&self, fetch_id: u64, records: pb::FetchedRecords) -> Result<(), WireError> {
+    fn on_deferred(&mut self, wire_id: u64, size: usize) {
+        let reserving = self.context.batch_memory.clone().reserve(size);
+        self.deferred.spawn(async move { (wire_id, reserving.await) });
+        wake(self.session.state());
+    }
+
+    fn on_records(&mut self, fetch_id: u64, records: pb::FetchedRecords) -> Result<(), WireError> {
         let pb::FetchedRecords {
             batches,
             high_watermark,
@@ -468,7 +487,11 @@ impl SessionTask {
             continuation,
         } = records;
         let mut state = self.session.state();
-        if let Received::Whole(fetch, batches) = state.fetches.receive(fetch_id, batches, continues)? {
+        let received = state.fetches.receive(fetch_id, batches, continues)?;
+        if let Received::Deferred { wire_id, size } = received {
+            drop(state);
+            self.on_deferred(wire_id, size);
+        } else if let Received::Whole(fetch, batches) = received {
             if let Some(at) = continuation {
                 state.fetches.on_continued(fetch_id, &fetch, at);
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klamm_log::{FetchIsolation, Log};
-use klamm_record::BatchHeader;
+use klamm_record::{BatchHeader, HEADER_LEN};
 use klamm_types::{Offset, Timestamp};
 
 use crate::clock::Clock;
@@ -37,7 +37,7 @@ fn age_ms(log: &Log, mut next: Offset, now: Timestamp) -> Option<u64> {
         let Some(slice) = log.read(next, 1, FetchIsolation::HighWatermark).ok()?.slice else {
             return Some(0);
         };
-        let bytes = slice.to_vec().ok()?;
+        let bytes = slice.part(0..HEADER_LEN).to_vec().ok()?;
         let batch = BatchHeader::parse(&bytes).ok()?;
         if !batch.attributes().is_control() && batch.record_count() > 0 {
             let written = Some(batch.max_timestamp()).filter(|written| written.0 >= 0)?;

@@ -15,6 +15,13 @@ const BUFFERS_MAX: usize = 4;
 /// A buffer that is larger is not kept.
 const BUFFER_BYTES_MAX: usize = 2 << 20;
 
+/// The records for a fetch.
+pub(super) enum Found {
+    Batches(Bytes),
+    /// A batch that is too large for a message. It stays in its file, and is read part by part.
+    LargeBatch(LogSlice),
+}
+
 /// Reads for one session.
 #[derive(Debug, Default)]
 pub(super) struct BatchReader {
@@ -61,43 +68,38 @@ impl BatchReader {
         partition: &PartitionHandle,
         fetch: &FollowerFetch,
         bytes_max: usize,
-    ) -> Result<Option<(FetchBounds, Bytes)>, FetchError> {
+        message_bytes: usize,
+    ) -> Result<Option<(FetchBounds, Found)>, FetchError> {
         let bounds = partition.check_follower_fetch(fetch)?;
-        let read = partition.read_for_follower(&bounds, bytes_max);
-        let batches = read.and_then(|slice| slice.map(|slice| self.fill(&slice)).transpose());
-        // A leader does not truncate. If it still leads in this epoch, then it did during the read.
-        partition.check_follower_fetch(fetch)?;
-        match batches.inspect_err(|error| partition.count_failed_read(error)) {
-            Ok(batches) => {
-                let batches = batches.filter(|batches| !batches.is_empty());
-                Ok(batches.map(|batches| (bounds, batches)))
+        let found = partition.read_for_follower(&bounds, bytes_max).and_then(|slice| match slice {
+            Some(slice) if slice.len() > message_bytes && slice.only_batch().is_some() => {
+                Ok(Some(Found::LargeBatch(slice)))
             }
-            Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) => Ok(None),
-            // These errors are not logged for each fetch, because the repair logs the damage once.
-            Err(ReadError::Damaged { .. } | ReadError::Corrupt { .. }) => Err(FetchError::LogFailed),
-            Err(error) => {
-                tracing::error!(
-                    partition = %partition.partition(), %error,
-                    "cannot read records for a follower"
-                );
-                Err(FetchError::LogFailed)
-            }
-        }
+            Some(slice) => Ok(whole_batches(&self.fill(&slice)?).map(Found::Batches)),
+            None => Ok(None),
+        });
+        Ok(checked(partition, fetch, found)?.map(|found| (bounds, found)))
     }
 
-    /// The bytes of the slice, without the batch at the end that the limit of the read has cut off.
+    /// Reads a part of a [`Found::LargeBatch`].
+    pub(super) fn read_part(
+        &mut self,
+        partition: &PartitionHandle,
+        fetch: &FollowerFetch,
+        part: &LogSlice,
+    ) -> Result<Bytes, FetchError> {
+        let bytes = checked(partition, fetch, self.fill(part).map(Some))?;
+        bytes.filter(|bytes| bytes.len() == part.len()).ok_or(FetchError::LogFailed)
+    }
+
     fn fill(&mut self, slice: &LogSlice) -> Result<Bytes, ReadError> {
         let mut buffer = self.free_buffer();
         read_slice(slice, &mut buffer)?;
-        let mut batches = Batches::new(&buffer);
-        while batches.next().is_some_and(|batch| batch.is_ok()) {}
-        let end = batches.position();
         let bytes = Bytes::from(buffer);
-        let whole = bytes.slice(..end);
         if bytes.len() <= BUFFER_BYTES_MAX {
-            self.given.push_back(bytes);
+            self.given.push_back(bytes.clone());
         }
-        Ok(whole)
+        Ok(bytes)
     }
 
     fn free_buffer(&mut self) -> Vec<u8> {
@@ -110,6 +112,33 @@ impl BatchReader {
             self.given.pop_front();
         }
         Vec::new()
+    }
+}
+
+/// Leaves out the batch at the end that the limit of the read has cut off. `None` if nothing remains.
+fn whole_batches(bytes: &Bytes) -> Option<Bytes> {
+    let mut batches = Batches::new(bytes);
+    while batches.next().is_some_and(|batch| batch.is_ok()) {}
+    (batches.position() > 0).then(|| bytes.slice(..batches.position()))
+}
+
+/// Decides whether the result of a read may be sent to the follower.
+fn checked<T>(
+    partition: &PartitionHandle,
+    fetch: &FollowerFetch,
+    read: Result<Option<T>, ReadError>,
+) -> Result<Option<T>, FetchError> {
+    // A leader does not truncate. If it still leads in this epoch, then it did during the read.
+    partition.check_follower_fetch(fetch)?;
+    match read.inspect_err(|error| partition.count_failed_read(error)) {
+        Ok(read) => Ok(read),
+        Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) => Ok(None),
+        // These errors are not logged for each fetch, because the repair logs the damage once.
+        Err(ReadError::Damaged { .. } | ReadError::Corrupt { .. }) => Err(FetchError::LogFailed),
+        Err(error) => {
+            tracing::error!(partition = %partition.partition(), %error, "cannot read records for a follower");
+            Err(FetchError::LogFailed)
+        }
     }
 }
 

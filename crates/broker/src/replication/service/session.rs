@@ -22,18 +22,17 @@ use tonic::{Status, Streaming};
 use crate::blocking::block_in_place;
 use crate::partition::{Interest, PartitionHandle, WakeTarget, Watch};
 use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_from_pb};
+use crate::replication::memory::MESSAGE_BYTES;
 
 use super::Context;
 use super::order::OtherProducers;
-use super::reader::{BatchReader, read_state};
+use super::parts::{Content, LargeBatch, Parts};
+use super::reader::{BatchReader, Found, read_state};
 use super::responses::{
     BOUNDS_LINGER, FetchReadiness, continuation_after, readiness, records, rejected, response,
     watermark_linger,
 };
 
-/// A message is sent when its batches have this many bytes. A batch that is larger is sent in parts of this
-/// size.
-const MESSAGE_BYTES: usize = 1 << 20;
 /// The most bytes that `replica.fetch.max.bytes` can raise a response to: what fits in the window of the
 /// stream.
 const PARTITION_BYTES_MAX: usize = TrafficClass::Bulk.limits().stream_window_bytes as usize;
@@ -97,27 +96,14 @@ struct PendingFetch {
     credits: u32,
 }
 
-/// The rest of a response that is sent in parts.
-#[derive(Debug)]
-struct Remaining {
-    fetch_id: u64,
-    bytes: Bytes,
-    bounds: FetchBounds,
-    content: Content,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Content {
-    Batch { removed_end: Offset },
-    State { len: u32 },
-}
-
 /// One stream of one follower.
 #[derive(Debug)]
 pub(super) struct FollowerSession {
     context: Arc<Context>,
     follower: BrokerId,
     partition_bytes_max: usize,
+    /// A message is sent when its batches have this many bytes.
+    message_bytes: usize,
     credits: u32,
     responses: mpsc::Sender<Result<pb::FetchResponse, Status>>,
     followed: HashMap<PartitionKey, FollowedPartition>,
@@ -135,7 +121,7 @@ pub(super) struct FollowerSession {
     lingering: VecDeque<PartitionKey>,
     linger_until: Option<Instant>,
     redirects_consumers: bool,
-    rest: Option<Remaining>,
+    rest: Option<Parts>,
     reader: BatchReader,
     others: OtherProducers,
 }
@@ -148,11 +134,13 @@ impl FollowerSession {
         credits: u32,
         responses: mpsc::Sender<Result<pb::FetchResponse, Status>>,
     ) -> Self {
+        let affordable = context.hosted.fetch_bytes_max().unwrap_or(usize::MAX);
         Self {
             redirects_consumers: context.hosted.redirects_consumers(),
             context,
             follower,
-            partition_bytes_max,
+            partition_bytes_max: partition_bytes_max.min(affordable),
+            message_bytes: MESSAGE_BYTES.min(affordable),
             credits: credits.max(1),
             responses,
             followed: HashMap::new(),
@@ -474,13 +462,13 @@ impl FollowerSession {
     fn next_response(&mut self) -> pb::FetchResponse {
         let mut bytes = 0;
         if let Some(rest) = self.rest.take() {
-            bytes = rest.bytes.len().min(MESSAGE_BYTES);
+            bytes = rest.next_len();
             let part = self.next_part(rest);
             self.answers.push_back(part);
         }
-        while bytes + MESSAGE_ROOM_MIN <= MESSAGE_BYTES && self.answers.len() < ANSWERS_MAX {
+        while bytes + MESSAGE_ROOM_MIN <= self.message_bytes && self.answers.len() < ANSWERS_MAX {
             let Some(key) = self.readable.pop_front() else { break };
-            bytes += self.read(key, MESSAGE_BYTES - bytes);
+            bytes += self.read(key, self.message_bytes - bytes);
         }
         let count = self.answers.len().min(ANSWERS_MAX);
         pb::FetchResponse { accepted: None, answers: self.answers.drain(..count).collect() }
@@ -498,20 +486,25 @@ impl FollowerSession {
         // A follower with a backlog gets one response per round trip. So on a long link, a larger
         // `replica.fetch.max.bytes` may exceed the usual size of a message.
         let room = if self.partition_bytes_max > MESSAGE_BYTES { PARTITION_BYTES_MAX } else { room };
-        let read = self.reader.read(&followed.partition, &fetch, bytes_max.min(room));
+        let read = self.reader.read(&followed.partition, &fetch, bytes_max.min(room), self.message_bytes);
+        // This is read after the batches, because compaction raises it before it replaces a segment.
+        let removed_end = followed.partition.log().removed_end();
         match read {
-            Ok(Some((bounds, batches))) => {
-                // This is read after the batches, because compaction raises it before it replaces a segment.
-                let removed_end = followed.partition.log().removed_end();
+            Ok(Some((bounds, Found::LargeBatch(slice)))) => {
+                let batch = LargeBatch { slice, partition: followed.partition.clone(), fetch, removed_end };
+                let part = self.next_part(Parts::new(
+                    id,
+                    bounds,
+                    Content::Batch(Box::new(batch)),
+                    self.message_bytes,
+                ));
+                self.finish(key, part);
+                self.message_bytes
+            }
+            Ok(Some((bounds, Found::Batches(batches)))) => {
                 let bytes = batches.len();
                 if self.context.is_throttled(&followed.partition, self.follower) {
                     self.context.throttle.take(bytes);
-                }
-                if bytes > MESSAGE_BYTES && Batches::new(&batches).nth(1).is_none() {
-                    let content = Content::Batch { removed_end };
-                    let part = self.next_part(Remaining { fetch_id: id, bytes: batches, bounds, content });
-                    self.finish(key, part);
-                    return bytes;
                 }
                 let may_continue =
                     self.credits > 1 && followed.partition.role().in_sync_replicas.contains(&self.follower);
@@ -549,8 +542,8 @@ impl FollowerSession {
         match read {
             Ok((bounds, bytes)) => {
                 let len = bytes.len();
-                let content = Content::State { len: u32::try_from(len).unwrap_or(u32::MAX) };
-                let answer = self.next_part(Remaining { fetch_id, bytes, bounds, content });
+                let answer =
+                    self.next_part(Parts::new(fetch_id, bounds, Content::State(bytes), self.message_bytes));
                 self.finish(key, answer);
                 len
             }
@@ -562,24 +555,9 @@ impl FollowerSession {
     }
 
     /// One part of a response that may be too large for a message; the rest is kept for the next.
-    fn next_part(&mut self, mut rest: Remaining) -> pb::PartitionResponse {
-        let part = rest.bytes.split_to(MESSAGE_BYTES.min(rest.bytes.len()));
-        let continues = !rest.bytes.is_empty();
-        let answer = match rest.content {
-            Content::Batch { removed_end } => {
-                let records = records(part, &rest.bounds, removed_end);
-                response(rest.fetch_id, pb::FetchedRecords { continues, ..records })
-            }
-            Content::State { len } => {
-                let log_start_offset = rest.bounds.log_start_offset.0;
-                let tiered = pb::TieredState { state: part, state_len: len, continues, log_start_offset };
-                let outcome = Some(pb::partition_response::Outcome::Tiered(tiered));
-                pb::PartitionResponse { fetch_id: rest.fetch_id, outcome }
-            }
-        };
-        if continues {
-            self.rest = Some(rest);
-        }
+    fn next_part(&mut self, parts: Parts) -> pb::PartitionResponse {
+        let (answer, rest) = parts.split_next(&mut self.reader, &self.context);
+        self.rest = rest;
         answer
     }
 }

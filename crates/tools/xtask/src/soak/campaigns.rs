@@ -65,6 +65,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         ),
     },
     Campaign {
+        name: "stuck",
+        what: "stopped thread pools, proxy restarts and slow reads, also with acks=1",
+        minutes: 5,
+        work: with_nodes(&["chaos"], &["stuck_nodes_are_replaced"]),
+    },
+    Campaign {
         name: "seeds",
         what: "100,000 simulated clusters",
         minutes: 20,
