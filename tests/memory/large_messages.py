@@ -8,6 +8,7 @@ The argument is the limit in MiB. This needs root, its own network namespace, `k
 
 import os
 import random
+import shutil
 import socket
 import struct
 import sys
@@ -163,5 +164,7 @@ def main(path: Path, mib: int) -> None:
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory(prefix="klamm-memory-") as directory:
-        main(Path(directory), int(sys.argv[1]))
+    directory = Path(tempfile.mkdtemp(prefix="klamm-memory-"))
+    print(f"after a failure, the nodes' files stay in {directory}")
+    main(directory, int(sys.argv[1]))
+    shutil.rmtree(directory)

@@ -105,7 +105,7 @@ impl Connection {
         Self {
             login_deadline: peer.session.login_bytes_max().map(|_| now + login_time),
             login: LoginTracker::new(peer.address.ip()),
-            reader: RequestReader::new(&server),
+            reader: RequestReader::new(&server.config, &server.request_memory, &server.large_request_memory),
             socket: server.transports.register(peer.connection, socket),
             receive_buffer: SocketBuffer::new(Direction::Receive, &server.receive_memory),
             send_buffer: SocketBuffer::new(Direction::Send, &server.send_memory),
@@ -355,11 +355,13 @@ impl Connection {
         match ready {
             ReadReady::Readable(readable) => {
                 readable?;
-                match self.reader.acquire(self.client.path()).map(Acquire::try_now).transpose() {
+                let is_busy =
+                    || self.client.contention().is_crowded || self.server.write_window.has_waiters();
+                match self.reader.acquire(self.client.path(), is_busy).map(Acquire::try_now).transpose() {
                     Ok(permit) => self.read(permit),
                     Err(waiting) => {
                         self.server.metrics.memory_waited();
-                        self.read_state = ReadState::Memory(waiting, Instant::now());
+                        self.read_state = ReadState::Memory(self.reader.admitted(waiting), Instant::now());
                         Ok(())
                     }
                 }
@@ -590,10 +592,9 @@ async fn discard(socket: &Transport) {
     let mut left = LINGER_BYTES_MAX;
     while left > 0 && socket.socket_readable().await.is_ok() {
         match socket.discard(&mut scratch) {
-            Ok(0) => return,
-            Ok(count) => left = left.saturating_sub(count),
+            Ok(count @ 1..) => left = left.saturating_sub(count),
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
-            Err(_) => return,
+            Ok(_) | Err(_) => return,
         }
     }
 }

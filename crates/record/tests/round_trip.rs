@@ -1,8 +1,9 @@
 //! Built batches can be read back with every codec, and invalid ones never cause a panic.
 
 use klamm_record::{
-    BatchBuilder, BatchError, Batches, Codec, Compression, ControlRecord, EndTxnMarker, HEADER_LEN,
-    NewRecord, RecordBatch, RecordBatchMut, TimestampType, TransactionResult, recompress,
+    BatchBuilder, BatchError, Batches, BuildError, Codec, Compression, ControlRecord, EndTxnMarker,
+    HEADER_LEN, NewRecord, RecompressError, RecordBatch, RecordBatchMut, TimestampType, TransactionResult,
+    recompress,
 };
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use proptest::prelude::*;
@@ -352,4 +353,15 @@ fn a_batch_at_the_end_of_all_offsets_is_refused() {
     assert_eq!(batch.header().next_offset(), Offset(i64::MAX));
     bytes[..8].copy_from_slice(&(i64::MAX - 1).to_be_bytes());
     assert!(matches!(RecordBatch::parse(&bytes), Err(BatchError::OffsetRange { .. })));
+}
+
+#[test]
+fn recompression_stops_once_the_batch_is_too_large() {
+    let mut builder = BatchBuilder::new(Codec::Zstd.into());
+    builder.append(&NewRecord::new(Timestamp(0), None, Some(&vec![0; 8 << 20]))).unwrap();
+    let bytes = builder.build().unwrap();
+    let within =
+        |size_max| recompress(&RecordBatch::parse(&bytes).unwrap(), Codec::None.into(), NO_LIMIT, size_max);
+    assert!(matches!(within(100_000), Err(RecompressError::Write(BuildError::Size { size: ..200_000 }))));
+    assert!(within(9 << 20).unwrap().len() > 8 << 20);
 }

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 use crate::connection::request_permits::Waiting;
 use crate::connection::transport::Transport;
 use crate::dispatch::table::BoxFuture;
-use crate::scheduling::pool::{Acquire, Permit};
+use crate::scheduling::pool::Permit;
 
 pub(super) enum ReadState {
     Bytes,
     /// Memory for the next read, since that time.
-    Memory(Acquire, Instant),
+    Memory(BoxFuture<Permit>, Instant),
     /// A permit for a received request, since that time.
     Permit(Box<Waiting>, Instant),
     /// The handler, which must fix the order of the last request before the next one is read.

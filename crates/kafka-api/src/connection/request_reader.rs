@@ -9,18 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use futures_util::future::BoxFuture;
 use klamm_protocol::{FrameDecoder, FrameError, FrameLimits};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::connection::deadlines::ProgressWindow;
 use crate::connection::oversized::{self, OversizedProduce};
 use crate::connection::transport::Transport;
 use crate::scheduling::fair_queue::{Flow, SharePath};
-use crate::scheduling::pool::{Acquire, Permit};
-use crate::server::config::{ORDINARY_REQUEST_BYTES_MAX, as_u64};
-use crate::server::socket_server::SocketServer;
+use crate::scheduling::pool::{Acquire, FairPool, Permit};
+use crate::server::config::{ORDINARY_REQUEST_BYTES_MAX, SocketServerConfig, as_u64};
 
 /// The size of the length field before each frame.
 const PREFIX_LEN: usize = 4;
@@ -29,8 +29,10 @@ const HEAD_LEN: usize = 512;
 /// A connection gets this much outside of the pools, as much as the first buffer of a [`FrameDecoder`] has. So a heartbeat
 /// never waits for the memory of producers.
 const FIRST_LEN: usize = 4 << 10;
-/// While others wait for its memory, a hundredth of a request must arrive in each such part of the read timeout.
+/// While others wait for its memory, a twentieth of a request must arrive in each such part of the read timeout.
 const WINDOWS_PER_READ_TIMEOUT: u32 = 6;
+/// How often a large request that waits tries again to borrow.
+const BORROW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A client that sends no more than this usually waits for the response. One that pipelines larger requests has
 /// often sent further requests by the time that these are handled.
@@ -41,7 +43,9 @@ const SMALL_READ_LEN: usize = 512;
 pub(crate) struct RequestReader {
     decoder: FrameDecoder,
     limits: FrameLimits,
-    server: Arc<SocketServer>,
+    progress_window: Duration,
+    pool: Arc<FairPool>,
+    large_pool: Arc<FairPool>,
     flow: Flow,
     large_flow: Flow,
     /// While this is `Some`, the decoder has no buffer.
@@ -109,12 +113,14 @@ pub(crate) enum ReadOutcome {
 }
 
 impl RequestReader {
-    pub(crate) fn new(server: &Arc<SocketServer>) -> Self {
-        let limits = FrameLimits::for_requests(server.config.request_bytes_max);
+    pub(crate) fn new(config: &SocketServerConfig, pool: &Arc<FairPool>, large_pool: &Arc<FairPool>) -> Self {
+        let limits = FrameLimits::for_requests(config.request_bytes_max);
         Self {
             decoder: FrameDecoder::new(limits),
             limits,
-            server: server.clone(),
+            progress_window: Duration::from_millis(config.request_read_timeout_ms) / WINDOWS_PER_READ_TIMEOUT,
+            pool: pool.clone(),
+            large_pool: large_pool.clone(),
             flow: Flow::default(),
             large_flow: Flow::default(),
             single: None,
@@ -124,10 +130,15 @@ impl RequestReader {
 
     /// Asks for the memory of the current request, if the next read needs it. [`Self::next_frame`] must have returned
     /// `None` since the last read.
-    pub(crate) fn acquire(&mut self, path: SharePath) -> Option<Acquire> {
-        if self.single.is_none()
-            && (self.declared_len() > self.limits.grant || self.server.request_memory.is_tight())
-        {
+    ///
+    /// If slow senders have filled its pool, the request borrows from the other one. On a broker that `is_overloaded`,
+    /// more memory would only hold more waiting requests.
+    pub(crate) fn acquire(
+        &mut self,
+        path: SharePath,
+        is_overloaded: impl FnOnce() -> bool,
+    ) -> Option<Acquire> {
+        if self.single.is_none() && (self.declared_len() > self.limits.grant || self.pool.is_tight()) {
             match self.decoder.received().len() {
                 0 => self.release(),
                 1..PREFIX_LEN => {}
@@ -135,12 +146,41 @@ impl RequestReader {
             }
         }
         let bytes = self.single.as_ref().filter(|single| single.room() == 0)?.capacity();
-        let (pool, flow) = match bytes > PREFIX_LEN + ORDINARY_REQUEST_BYTES_MAX {
-            true => (&self.server.large_request_memory, &mut self.large_flow),
-            false => (&self.server.request_memory, &mut self.flow),
+        let (pool, other, flow) = match is_large(bytes) {
+            true => (&self.large_pool, &self.pool, &mut self.large_flow),
+            false => (&self.pool, &self.large_pool, &mut self.flow),
         };
+        if pool.is_full(as_u64(bytes))
+            && !is_overloaded()
+            && let Some(permit) = other.lend(as_u64(bytes))
+        {
+            return Some(Acquire::Granted(Some(permit)));
+        }
         flow.path = path;
         Some(pool.admit(as_u64(bytes), flow))
+    }
+
+    /// Waits for the result of [`Self::acquire`]. One slow sender can fill the pool of large requests on a small node,
+    /// so these keep trying to borrow.
+    pub(crate) fn admitted(&self, mut waiting: Acquire) -> BoxFuture<'static, Permit> {
+        let Some(bytes) = self.single.as_ref().map(SingleRequest::capacity).filter(|bytes| is_large(*bytes))
+        else {
+            return Box::pin(waiting);
+        };
+        let own = self.large_pool.clone();
+        let other = self.pool.clone();
+        Box::pin(async move {
+            loop {
+                if let Ok(permit) = timeout(BORROW_INTERVAL, &mut waiting).await {
+                    return permit;
+                }
+                if let Some(permit) = other.lend(as_u64(bytes)) {
+                    drop(waiting);
+                    own.grant();
+                    return permit;
+                }
+            }
+        })
     }
 
     fn leave_shared_buffer(&mut self, declared_len: usize, oversized: Option<OversizedProduce>) {
@@ -172,16 +212,15 @@ impl RequestReader {
     ) -> io::Result<ReadOutcome> {
         let read = if let Some(single) = &mut self.single {
             if let Some(permit) = permit {
-                let length = Duration::from_millis(self.server.config.request_read_timeout_ms)
-                    / WINDOWS_PER_READ_TIMEOUT;
-                single.admission =
-                    Some((permit, ProgressWindow::requiring(single.whole_len / 100, Instant::now(), length)));
+                let progress =
+                    ProgressWindow::requiring(single.whole_len / 20, Instant::now(), self.progress_window);
+                single.admission = Some((permit, progress));
             }
             single.read(socket)
         } else {
             let buffer = self.decoder.buffer();
             // The permit never shrinks with the buffer's capacity, since frames that are cut off keep the allocation.
-            let memory = self.shared_memory.get_or_insert_with(|| Permit::none(&self.server.request_memory));
+            let memory = self.shared_memory.get_or_insert_with(|| Permit::none(&self.pool));
             memory.cover(as_u64(buffer.capacity().saturating_sub(FIRST_LEN)));
             read_once(socket, buffer, if is_pipelining { SMALL_READ_LEN } else { FIRST_LEN })
         };
@@ -220,7 +259,7 @@ impl RequestReader {
     }
 
     fn charge(&self, frame: &[u8]) -> Permit {
-        self.server.request_memory.charge(as_u64(frame.len()))
+        self.pool.charge(as_u64(frame.len()))
     }
 
     /// The length that a partly received request declares; 0 if that has not arrived yet.
@@ -269,6 +308,10 @@ impl RequestReader {
         self.shared_memory = None;
         self.single = None;
     }
+}
+
+fn is_large(buffer_len: usize) -> bool {
+    buffer_len > PREFIX_LEN + ORDINARY_REQUEST_BYTES_MAX
 }
 
 fn read_once(socket: &Transport, buffer: &mut impl BufMut, small_len: usize) -> io::Result<usize> {

@@ -89,6 +89,19 @@ impl FairPool {
         })
     }
 
+    /// Whether `bytes` would have to queue, or take a part of the last eighth.
+    pub(crate) fn is_full(&self, bytes: u64) -> bool {
+        let state = self.lock();
+        !state.waiting.is_empty() || !state.has_room(signed(bytes))
+    }
+
+    /// Grants `bytes` to a request of another pool, if half of this one stays free.
+    pub(crate) fn lend(self: &Arc<Self>, bytes: u64) -> Option<Permit> {
+        let mut state = self.lock();
+        let can_spare = state.waiting.is_empty() && state.used + signed(bytes) <= state.capacity / 2;
+        can_spare.then(|| self.permit(&mut state, signed(bytes), None))
+    }
+
     /// `lane_limit` returns how far these bytes may fill the last eighth, for which they need not queue.
     fn acquire(
         self: &Arc<Self>,
@@ -183,7 +196,7 @@ impl FairPool {
     }
 
     /// Serves the queue. Permits are sent without holding the lock, since dropping an unclaimed one locks it again.
-    fn grant(self: &Arc<Self>) {
+    pub(crate) fn grant(self: &Arc<Self>) {
         loop {
             let Some((waiter, permit)) = self.next_grant() else {
                 return;

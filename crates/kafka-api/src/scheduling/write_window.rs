@@ -36,6 +36,10 @@ impl WriteWindow {
         self.pool.take(bytes.min(self.bytes_min / 2), flow)
     }
 
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.pool.has_waiters()
+    }
+
     pub(crate) fn wait_time(&self) -> Duration {
         self.pool.wait_time()
     }

@@ -74,7 +74,7 @@ fn a_request_that_trickles_in_loses_its_memory_to_a_waiting_one() {
     let mut pieces = request.chunks(4 << 10).take(1_000);
     pieces.by_ref().take(3).for_each(|piece| slow.send(piece));
     eventually("it is admitted", || test.server.memory().used_peak >= 30 << 20);
-    let waiting = produce(1, None, 3 << 20);
+    let waiting = produce(1, None, 5 << 20);
     let sender = thread::spawn(move || {
         next.send(&waiting);
         next.frame()

@@ -78,6 +78,33 @@ fn large_requests_are_admitted_whole_and_hold_up_no_ordinary_one() {
 }
 
 #[test]
+fn a_request_borrows_from_the_other_pool_while_slow_senders_fill_its_own() {
+    let config =
+        SocketServerConfig { request_bytes_max: 8 << 20, request_read_timeout_ms: 3_600_000, ..config() };
+    let config = SocketServerConfig { queued_request_bytes_max: config.queued_request_bytes_min(), ..config };
+    for (senders, len, next_len) in [(1, 7 << 20, 3 << 20), (7, 1_000 << 10, 1_000 << 10)] {
+        let test = TestServer::start(config.clone());
+        let request = produce(1, None, len);
+        let mut slow: Vec<_> = (0..senders).map(|_| test.connect()).collect();
+        slow.iter_mut().for_each(|client| client.send(&request[..10_000]));
+        eventually("all are admitted", || test.server.memory().used == senders * request.len() as u64);
+        let mut next = test.connect();
+        next.send(&produce(1, Some("hold"), next_len));
+        eventually("it has borrowed", || test.stage.entered().len() == 1);
+        // A second large request can borrow only after the first.
+        let mut last = test.connect();
+        let request = produce(1, None, next_len);
+        last.send(&request[..10_000]);
+        if senders == 1 {
+            until_waited(&test, Duration::ZERO);
+        }
+        test.stage.open("hold");
+        last.send(&request[10_000..]);
+        assert!(next.frame().is_some() && last.frame().is_some());
+    }
+}
+
+#[test]
 fn an_oversized_produce_request_is_answered_without_being_held() {
     for (request_bytes_max, len) in [(1 << 20, 5 << 20), (4_096, 4_100)] {
         let test = TestServer::start(SocketServerConfig { request_bytes_max, ..config() });

@@ -396,7 +396,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "large-messages",
         what: "the largest messages in each codec, under memory limits of 256 MiB, 1 GiB and 4 GiB",
-        minutes: 10,
+        minutes: 15,
         work: with_nodes(&["overload"], &["large_messages_cause_no_oom_kill"]),
     },
     Campaign {
