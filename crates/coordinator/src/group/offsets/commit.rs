@@ -19,7 +19,7 @@ use super::step::OffsetStep;
 use crate::RequestId;
 use crate::group::caller::Committer;
 use crate::group::shard::{Membership, Step};
-use crate::group::{Caller, CommittedOffset, GroupId, GroupResponse};
+use crate::group::{Caller, CommittedOffset, GroupId, GroupRecord, GroupResponse};
 
 /// One partition of an OffsetCommit or TxnOffsetCommit.
 struct Offered<'a> {
@@ -158,20 +158,19 @@ impl OffsetStep<'_, '_> {
             };
             return vec![error; offered.len()];
         }
-        let before =
-            self.shard.group(group).map(|group| &group.offsets).filter(|all| all.has_suspended()).cloned();
         let errors = offered.iter().map(|partition| {
-            let topic = partition.topic.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            let value = self.committed_offset(partition)?;
+            let mut topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            let mut value = self.committed_offset(partition)?;
             let partition = PartitionId(partition.partition);
-            // Otherwise an undelete would deliver these records again.
-            if let Some(topic_id) =
-                before.as_ref().and_then(|all| all.deleted_origin(self.step.context, partition, &value))
+            // Such an offset would skip records of the new topic, and an undelete would repeat those of the old one.
+            let offsets = self.shard.group(group).map(|group| &group.offsets);
+            if let Some(old) =
+                offsets.and_then(|all| all.deleted_origin(self.step.context, partition, &value))
             {
-                let value = CommittedOffset { topic_id, ..value.clone() };
-                self.write_offset(&id, &suspended_name(topic_id), partition, Some(value));
+                topic = suspended_name(old);
+                value.topic_id = old;
             }
-            self.write_offset(&id, topic, partition, Some(value));
+            self.write(GroupRecord::Offset { group: Arc::clone(&id), topic, partition, value: Some(value) });
             Ok(())
         });
         errors.map(|outcome: Result<(), ErrorCode>| outcome.err().unwrap_or_default()).collect()

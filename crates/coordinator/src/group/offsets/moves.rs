@@ -108,7 +108,7 @@ impl OffsetStep<'_, '_> {
         self.shard.group(id).map(|group| group.offsets.clone()).unwrap_or_default()
     }
 
-    pub(super) fn write_offset(
+    fn write_offset(
         &mut self,
         id: &GroupId,
         topic: &TopicName,

@@ -115,29 +115,26 @@ impl GroupOffsets {
         placed
     }
 
-    /// The deleted topic in which the consumer has read up to `offset`, which it commits for a new topic of that name.
-    /// The leader epoch shows that, since the new topic begins above the deleted one's.
+    /// The deleted topic from which `offset` is, although it is committed for a new topic of that name. The leader
+    /// epoch shows that, since the new topic begins above the deleted one's.
     pub(super) fn deleted_origin(
         &self,
         context: &Context,
         partition: PartitionId,
         offset: &CommittedOffset,
     ) -> Option<TopicId> {
-        let new = context.image.topics.topic(offset.topic_id)?;
-        let current = self.get(&new.name, partition).map(|current| &current.value);
-        let epoch = offset
-            .leader_epoch
-            .filter(|epoch| new.partition(partition).is_some_and(|new| *epoch < new.leader_epoch))?;
+        let new = context
+            .image
+            .topics
+            .topic(offset.topic_id)
+            .filter(|new| self.get(&new.name, partition).is_none())?;
         let old = context.deleted_namesake(new)?;
+        let epoch = offset.leader_epoch?;
+        let is_old =
+            epoch <= old.partition(partition)?.leader_epoch && epoch < new.partition(partition)?.leader_epoch;
         let suspended = &self.get(&suspended_name(old.id), partition)?.value;
-        let continues = offset.offset > suspended.offset
-            && current.is_none_or(|current| current.offset == suspended.offset);
-        let epochs = suspended.leader_epoch..=Some(old.partition(partition)?.leader_epoch);
-        (continues && epochs.contains(&Some(epoch))).then_some(old.id)
-    }
-
-    pub(super) fn has_suspended(&self) -> bool {
-        self.committed.keys().any(|name| name.as_str().starts_with(SUSPENDED_PREFIX))
+        (is_old && Some(epoch) >= suspended.leader_epoch && offset.offset >= suspended.offset)
+            .then_some(old.id)
     }
 
     /// Whether offsets of `topic` may be under another name than that of its `place`. This searches nothing.

@@ -155,10 +155,10 @@ fn a_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch() {
         test.change_trash(|step| step.delete(id(1)).purge(id(1)).create(id(2), "t"));
         commit_position(&mut test, 100, 0);
         test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
-        for offset in [110, 120] {
+        for offset in [100, 120] {
             assert_eq!(commit_position(&mut test, offset, leader_epoch), ErrorCode::None);
         }
-        assert_eq!(test.all_offsets(), [("t".to_owned(), 0, 120)], "as in Kafka");
+        assert_eq!(test.all_offsets(), Vec::from_iter((restored == 100).then(|| ("t".to_owned(), 0, 120))));
         test.change_trash(|step| step.delete(id(3)).undelete(id(2), "t"));
         assert_eq!(test.all_offsets(), [("t".to_owned(), 0, restored)]);
     }
