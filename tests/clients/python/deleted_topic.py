@@ -137,8 +137,8 @@ def undelete(trial: Trial) -> dict[str, object]:
     trial.replace_orders()
 
     def reads_interim(group: str) -> bool:
-        # As on Kafka, this client keeps retrying its commit for the missing partition. So it is fenced while it joins.
-        if group == "kafka-python.classic.auto":
+        # Before they rejoin, these may retry a commit for the missing partition for minutes. The fence ends that.
+        if group in ("java.classic.auto", "kafka-python.classic.auto"):
             return True
         if any(value.startswith("interim") for value in list(trial.reads[group])):
             return True
