@@ -12,7 +12,9 @@
 mod alarms;
 mod backup_age;
 mod defaults_alarm;
+mod message_limits;
 mod ports;
+mod progress;
 mod start;
 
 use std::collections::BTreeMap;

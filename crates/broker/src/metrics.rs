@@ -29,6 +29,8 @@ counters! {
     isr_shrinks,
     /// Appends that were rejected or not acknowledged (`FailedProduceRequestsPerSec`).
     failed_appends,
+    /// Appends that were acknowledged before they were replicated, with `acks=1`.
+    unreplicated_acks,
     /// Failed logs, failed reads and writes without room. They wake the scans that deal with them.
     replica_faults,
     /// Bytes of segments that the log cleaner has read.

@@ -17,6 +17,7 @@
 mod append;
 mod deletion;
 mod describe;
+mod disk_load;
 mod disks;
 mod effects;
 mod errors;
@@ -45,15 +46,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use klamm_log::{FlushListener, FlushQueue, Log};
 use klamm_replica::{
     DeletionId, Durability, Event, FetchGate, Input, LogPosition, LogPositionError, Replica, ReplicaConfig,
 };
-use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp, TopicId};
+use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
+use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
 use crate::metrics::BrokerMetrics;
@@ -124,6 +126,8 @@ struct Shared {
     disks: PartitionDisks,
     /// Whether the disk was found full or demoted, and this is not reported yet.
     lacks_room: AtomicBool,
+    /// See [`PartitionHandle::read_permits`].
+    reads: OnceLock<[Arc<Semaphore>; 2]>,
     appends: WaitingAppends,
     mirror: mirror::MirrorFacts,
     lock: PartitionLock,
@@ -136,6 +140,10 @@ struct State {
     deletions: BTreeMap<DeletionId, deletion::Waiting>,
     /// The last id given to an append, deletion or follower fetch.
     last_id: u64,
+    /// The end of the last append that was acknowledged with `acks=1`.
+    unreplicated_end: Offset,
+    /// Another broker is elected for this epoch, so earlier ones acknowledge nothing with `acks=1`.
+    successor_epoch: LeaderEpoch,
     /// The time for which the timer is set, if it is.
     wakeup: Option<Timestamp>,
     /// When the replica was last ticked.
@@ -193,6 +201,7 @@ impl PartitionHandle {
             },
             lacks_room: AtomicBool::new(false),
             disks: PartitionDisks::new(disk),
+            reads: OnceLock::new(),
             appends: WaitingAppends::default(),
             mirror: mirror::MirrorFacts::default(),
             lock: PartitionLock::new(State {
@@ -200,6 +209,8 @@ impl PartitionHandle {
                 fetch_gate: FetchGate::default(),
                 deletions: BTreeMap::new(),
                 last_id: 0,
+                unreplicated_end: Offset::ZERO,
+                successor_epoch: LeaderEpoch::NONE,
                 wakeup: None,
                 ticked_at: Timestamp::NONE,
                 config,

@@ -177,6 +177,21 @@ impl ReplicaManager {
         online.collect()
     }
 
+    /// Whether this broker has acknowledged records before they were replicated.
+    pub(crate) fn needs_hand_over(&self) -> bool {
+        self.context.metrics.unreplicated_acks.get() > 0
+    }
+
+    /// Returns none if it would have to wait for the list of replicas.
+    pub(crate) fn locked_partitions(&self) -> Vec<klamm_types::TopicPartition> {
+        let Some(hosted) = self.hosted.try_read() else { return Vec::new() };
+        let locked = hosted.values().filter_map(|hosted| match hosted {
+            Hosted::Online(handle) if handle.is_locked() => Some(handle.partition().clone()),
+            _ => None,
+        });
+        locked.collect()
+    }
+
     /// The threads that compact the logs.
     pub fn log_cleaner(&self) -> &LogCleaner {
         &self.cleaner

@@ -12,3 +12,5 @@ pub mod log_dirs;
 pub mod moves;
 pub(crate) mod overdue;
 pub(crate) mod repair;
+
+pub use disks::DISK_READERS_MAX;

@@ -1,6 +1,7 @@
 //! A controller: starts and stops its tasks and services.
 
 mod last_brokers;
+mod supervision;
 mod tasks;
 
 use std::collections::BTreeMap;
@@ -8,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_metadata::MetadataImage;
-use klamm_rpc::{Deadline, LogLimiter, NodeAddress, NodeIdentity};
+use klamm_rpc::{Deadline, LogLimiter, NodeIdentity};
 use klamm_types::BrokerEpoch;
-use openraft::{Config, Instant as _, SnapshotPolicy};
+use openraft::{Config, SnapshotPolicy};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -23,7 +24,7 @@ use crate::auto_join::AutoJoin;
 use crate::clock::Clock;
 use crate::controller::last_brokers::{LastBrokers, have_all_stopped};
 use crate::controller::tasks::ControllerTasks;
-use crate::detection::{LeaderWatch, ROUND_TRIP_MAX, is_refused_twice};
+use crate::detection::{LeaderWatch, Paths, ROUND_TRIP_MAX, is_refused_twice};
 use crate::discovery::discover_voters;
 use crate::error::StartError;
 use crate::metrics::{ControllerMetrics, ElectionCounter};
@@ -39,6 +40,8 @@ use crate::voter_recovery::damaged_store::open_or_set_aside;
 use crate::voter_recovery::{
     self, VoterRecovery, VoterRecoveryOutcome, VoterRecoveryState, VoterRecoveryWatch,
 };
+
+pub use supervision::ControllerSupervision;
 
 /// How long the next founder waits for the previous one to create the quorum.
 const FOUNDING_STAGGER: Duration = Duration::from_millis(200);
@@ -64,8 +67,7 @@ pub struct Controller {
     metrics: ControllerMetrics,
     shutdown: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
-    /// A voter that has been silent for longer does not count as available.
-    lease: Duration,
+    supervision: ControllerSupervision,
 }
 
 impl Controller {
@@ -84,7 +86,7 @@ impl Controller {
         addresses::check(&options, &mut store, &snapshots).await?;
         let reader = store.reader();
         let (recovery_sender, recovery_state) = voter_recovery::of(&store);
-        let lost = store.lost_record()?;
+        let (lost, log) = (store.lost_record()?, store.io_progress());
         let (machine, committed, metrics) = state_machine(&options, &snapshots);
         let raft = start_raft(&options, recovery_state.get(), transport.clone(), (store, machine)).await?;
         let (status_sender, status) = watch::channel(ControllerStatus::NEW);
@@ -98,10 +100,16 @@ impl Controller {
             committed: committed.clone(),
             status: status_sender.clone(),
             leading: None,
+            steps: Arc::default(),
         };
+        let lease = options.timing.election_timeout_max();
+        let supervision =
+            ControllerSupervision { raft: raft.clone(), steps: Arc::clone(&active.steps), log, lease };
+        let listener = options.inter_broker_listener.clone();
+        let paths = active.settings.paths.clone().follow_brokers(committed.clone(), listener);
+        let reporting = report(raft.clone(), committed.clone(), status_sender.clone());
         let watch_task = leader_watch(&options, &raft, &transport, &recovery_state);
-        let responses = Arc::clone(&watch_task.responses);
-        let response_times = Arc::clone(&watch_task.response_times);
+        let (responses, response_times) = (watch_task.responses.clone(), watch_task.response_times.clone());
         let own = OwnState { reader: reader.clone(), lost, recovery_state: recovery_sender };
         let recovery = voter_recovery(&options, &raft, &transport, own, status_sender.clone());
         let auto_join = AutoJoin::new(&options, &raft, &transport, &status).run(recovery_state.clone());
@@ -111,11 +119,11 @@ impl Controller {
             parts.spawn_on(&options.liveness_runtime(), "the watch on the leader", watch_task.run()),
             parts.spawn("the recovery of the voter", recover_voter(recovery, status_sender.clone())),
             parts.spawn("the quorum's id", settle(identity.clone(), committed.clone(), parts.status.clone())),
-            parts.spawn("the status", report(raft.clone(), committed.clone(), status_sender.clone())),
+            parts.spawn_on(&options.liveness_runtime(), "the status", reporting),
             parts.spawn("the start", become_ready(raft.clone(), status_sender, metrics.elections.clone())),
             parts.spawn("the auto-join", auto_join),
+            parts.spawn("the probes of paths", paths),
         ];
-        let lease = options.timing.election_timeout_max();
         let routes = service::routes(ServiceDependencies {
             raft: raft.clone(),
             identity,
@@ -136,7 +144,7 @@ impl Controller {
             lease: lease * 2,
             leader_silence: options.leader_silence(),
         });
-        Ok(Self { raft, handle, routes, status, metrics, shutdown, tasks, lease })
+        Ok(Self { raft, handle, routes, status, metrics, shutdown, tasks, supervision })
     }
 
     /// The gRPC services of this controller, for the controller listener.
@@ -147,6 +155,10 @@ impl Controller {
     /// The current status, and its changes.
     pub fn status(&self) -> watch::Receiver<ControllerStatus> {
         self.status.clone()
+    }
+
+    pub fn supervision(&self) -> ControllerSupervision {
+        self.supervision.clone()
     }
 
     /// The metrics of this controller, and of the cluster.
@@ -186,26 +198,7 @@ impl Controller {
         if have_all_stopped(&self.metrics.committed.borrow()) {
             return;
         }
-        let target = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let membership = metrics.membership_config.membership();
-            let others = membership.voter_ids().filter(|voter| *voter != metrics.id);
-            // Skip voters that are far behind or do not respond: with such a leader the quorum would have to
-            // wait.
-            let fitness = |voter: &u64| {
-                let matched = metrics.replication.as_ref().and_then(|r| r.get(voter).copied().flatten());
-                let heard = metrics.heartbeat.as_ref().and_then(|h| h.get(voter).copied().flatten());
-                (heard.is_some_and(|heard| heard.elapsed() <= self.lease), matched)
-            };
-            let target = metrics.state.is_leader().then(|| others.max_by_key(fitness)).flatten();
-            target.and_then(|target| Some((target, membership.get_node(&target)?.clone())))
-        };
-        let Some((target, node)) = target else { return };
-        let address = NodeAddress::new(node.host, node.port);
-        if self.raft.trigger().transfer_leader(target).await.is_err() {
-            return;
-        }
+        let Some(address) = self.supervision.resign().await else { return };
         let mut metrics = self.raft.server_metrics();
         let handed_over = wait_until(&mut metrics, |metrics| !metrics.state.is_leader());
         let patience = Deadline::after(TRANSFER_TIMEOUT).min(deadline);
@@ -272,6 +265,7 @@ fn leader_watch(
         responses: Arc::default(),
         response_times: Arc::default(),
         silence: options.leader_silence(),
+        paths: Paths::default(),
         this: raft_id(options.node_id.0),
         recovery_state: recovery_state.clone(),
     }
@@ -344,6 +338,7 @@ fn call_timeouts(timing: RaftTiming) -> CallTimeouts {
 fn active_settings(options: &ControllerOptions) -> ActiveSettings {
     ActiveSettings {
         node_id: options.node_id,
+        paths: Paths::default(),
         control: options.control.clone(),
         schema: Arc::clone(&options.schema),
         inter_broker_listener: options.inter_broker_listener.clone(),
@@ -486,7 +481,8 @@ async fn report(
             status.send_if_modified(|known| {
                 let failure = next.failure.clone().or_else(|| known.failure.clone());
                 let next = ControllerStatus {
-                    is_active: known.is_active,
+                    // The task that decides may be stuck.
+                    is_active: known.is_active && next.role == QuorumRole::Leader,
                     is_ready: known.is_ready,
                     knows_quorum: known.knows_quorum,
                     awaited: known.awaited.clone(),

@@ -48,7 +48,7 @@ pub mod stopped;
 mod store;
 mod voter_recovery;
 
-pub use controller::Controller;
+pub use controller::{Controller, ControllerSupervision};
 pub use error::{ControllerError, StartError};
 pub use metrics::{ClusterGauges, ControllerMetrics, ElectionObserver, Elections};
 pub use options::{BootstrapServers, ControllerOptions, OptionsError, RaftTiming, Voter};

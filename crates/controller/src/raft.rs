@@ -29,7 +29,7 @@ pub(crate) mod wire;
 pub(crate) use dead_leader::DeadLeader;
 pub use entry::{BLANK_CONTROL_TYPE, ENTRY_BYTES_MAX, MEMBERSHIP_CONTROL_TYPE};
 pub use error::{EntryError, EnvelopeError, LogStoreError};
-pub(crate) use io_thread::LostRecord;
+pub(crate) use io_thread::{IoProgress, LostRecord};
 pub use log_reader::LogReader;
 pub(crate) use log_store::partition;
 pub use log_store::{LogStore, LogStoreOptions};

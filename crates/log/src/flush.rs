@@ -7,6 +7,7 @@
 //! Small flushes may use the journal instead ([`group_flush`](crate::flush::group_flush)) if they have no
 //! such other work, or only leader epochs, which they leave to a later flush.
 
+mod backlog;
 mod burst;
 mod chore_pace;
 pub(crate) mod flusher;
@@ -43,12 +44,31 @@ impl Log {
     /// # Errors
     /// The disk's errors; the directory is then out of service, and the flushed end offset has not moved.
     pub fn flush(&self) -> Result<Offset, LogError> {
+        let end = self.log_end_offset();
+        while self.flush_step()? && self.flushed_end_offset() < end {}
+        Ok(self.flushed_end_offset())
+    }
+
+    /// Like [`flush`](Self::flush), but covers only one step of a backlog. Returns whether it has left records out.
+    pub fn flush_step(&self) -> Result<bool, LogError> {
         let before = self.flushed_end_offset();
-        let end = self.flusher().flush()?;
-        if end > before {
+        let is_cut = self.flusher().flush_part(true)?;
+        self.backlog_bytes();
+        if self.flushed_end_offset() > before {
             self.notify_listener();
         }
-        Ok(end)
+        Ok(is_cut)
+    }
+
+    /// By how many bytes the unsynced records exceed what one flush covers. This also updates the directory's total.
+    pub fn backlog_bytes(&self) -> u64 {
+        let dir = self.log_dir();
+        let unflushed = self.flush.lock();
+        let active = self.active_segment();
+        let segments = unflushed.sealed.iter().chain([&active]).filter(|_| !self.dir.is_deleted());
+        let bytes = backlog::bytes_in(segments, &dir.sync_step);
+        backlog::Counted::set(&mut self.flush.backlog.lock(), bytes, &dir.backlog);
+        bytes
     }
 
     pub(crate) fn flusher(&self) -> LogFlusher<'_> {
@@ -123,24 +143,38 @@ impl<'a> LogFlusher<'a> {
 
     /// Like [`Log::flush`], without calling the listener.
     pub(crate) fn flush(&self) -> Result<Offset, LogError> {
+        self.flush_part(false).map(|_| self.flushed_end_offset())
+    }
+
+    /// Returns whether the flush was cut short because of a backlog.
+    fn flush_part(&self, may_cut: bool) -> Result<bool, LogError> {
         self.dir.log_dir().check()?;
         let running = self.flush.exclude();
         if self.dir.is_deleted() {
-            return Ok(self.flushed_end_offset());
+            return Ok(false);
         }
         // A panic would drop the work, and the next flush would publish its end without it.
         let _guard = FailOnPanic(self.dir.log_dir());
-        let (end, work, active) = self.begin_flush();
+        let (mut end, mut work, mut last) = self.begin_flush();
         let is_synced = self.flush.tail.lock().is_none_or(|tail| tail.synced_bytes == tail.flushed_bytes);
         if end <= self.flushed_end_offset() && work.is_empty() && is_synced {
-            return Ok(self.flushed_end_offset());
+            return Ok(false);
         }
-        let size = active.size();
-        let tail = FlushedTail { base_offset: active.base_offset(), flushed_bytes: size, synced_bytes: size };
+        let cut = backlog::find_cut(work.sealed.iter().chain([&last]), &self.dir.log_dir().sync_step)
+            .filter(|cut| may_cut && self.flushed_end_offset() < cut.offset && cut.offset < end);
+        if let Some(cut) = &cut {
+            let later = work.sealed.split_off(cut.segment);
+            last = later.first().map_or(last, Arc::clone);
+            end = cut.offset;
+            self.flush.lock().sealed.splice(..0, later);
+        }
+        let len = cut.map(|cut| cut.position);
+        let size = len.unwrap_or_else(|| last.size());
+        let tail = FlushedTail { base_offset: last.base_offset(), flushed_bytes: size, synced_bytes: size };
         if mutant!("ack-before-flush") {
             self.publish_flushed(end, tail);
         }
-        let postponed = match self.sync_all(&work, &active) {
+        let postponed = match self.sync_all(&work, &last, len) {
             Ok(postponed) => postponed,
             Err(error) => return Err(self.give_back(work, error)),
         };
@@ -152,7 +186,7 @@ impl<'a> LogFlusher<'a> {
         }
         self.publish_flushed(end, tail);
         drop(running);
-        Ok(end)
+        Ok(len.is_some())
     }
 
     /// Whether all records are durable.
@@ -188,9 +222,14 @@ impl<'a> LogFlusher<'a> {
         (end, work, active)
     }
 
-    /// Syncs the files of a flush. Returns the sealed segments whose indexes did not fit on the disk: their
-    /// records are durable, but the recovery point must stay below them.
-    fn sync_all(&self, work: &Unflushed, active: &Segment) -> Result<Vec<Arc<Segment>>, LogError> {
+    /// Syncs the files of a flush, which ends after `len` bytes of `last` if that is given. Returns the sealed segments
+    /// whose indexes did not fit on the disk: their records are durable, but the recovery point must stay below them.
+    fn sync_all(
+        &self,
+        work: &Unflushed,
+        last: &Segment,
+        len: Option<u64>,
+    ) -> Result<Vec<Arc<Segment>>, LogError> {
         self.dir.log_dir().check()?;
         for (offset, bytes) in &work.snapshots {
             // Never synced: a snapshot that did not survive, or found no room, only makes recovery start from
@@ -225,10 +264,13 @@ impl<'a> LogFlusher<'a> {
                 Err(error) => return Err(error.into()),
             }
         }
-        active.sync(false)?;
+        match len {
+            Some(_) => last.log().sync_up_to(len)?,
+            None => last.sync(false)?,
+        }
         // The first flush of a segment also makes its file name durable. (Sealed segments that were never
         // flushed are after the flushed end, too.)
-        let new_segment = self.flushed_end_offset() <= active.base_offset();
+        let new_segment = self.flushed_end_offset() <= last.base_offset();
         if new_segment || work.created.is_some() || work.epochs_changed {
             self.dir.sync()?;
         }

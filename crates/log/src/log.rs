@@ -253,6 +253,12 @@ impl Log {
     /// Like [`writer`](Self::writer), for appends and the offsets that move with them. It does not wait for a writer
     /// that [lets appends pass](LogWriter::beside_appends).
     pub(crate) fn appender(&self) -> LogWriter<'_> {
-        LogWriter { reader: &self.reader, flush: &self.flush, state: self.writer.lock(), _changing: None }
+        LogWriter {
+            reader: &self.reader,
+            flush: &self.flush,
+            state: self.writer.lock(),
+            _changing: None,
+            _watched: klamm_os::Operation::begin(),
+        }
     }
 }

@@ -219,6 +219,11 @@ impl LogManager {
         self.dirs.iter().for_each(|managed| managed.journal.allow_ring());
     }
 
+    /// The queue for flushes of each directory.
+    pub fn flush_queues(&self) -> impl Iterator<Item = &FlushQueue> {
+        self.dirs.iter().map(|managed| managed.flusher.queue())
+    }
+
     /// How long the flushes of each directory took.
     pub fn flush_durations(&self) -> impl Iterator<Item = (&Path, DurationCounts)> {
         self.dirs.iter().map(|managed| (managed.dir.path(), managed.flusher.queue().durations()))

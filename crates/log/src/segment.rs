@@ -176,9 +176,10 @@ impl Segment {
     pub(crate) fn write(&self, parts: &mut [IoSlice<'_>]) -> Result<(), StorageError> {
         let size = self.size();
         let file = if size == 0 { self.create_log()? } else { self.open_log()? };
+        let end = size + parts.iter().map(|part| part.len() as u64).sum::<u64>();
         let written = write_all_vectored_at(file.as_ref(), parts, size);
         // After the write, because a concurrent sync may have missed some of the bytes.
-        self.log.mark_written(&file);
+        self.log.mark_appended(&file, size..if written.is_ok() { end } else { size });
         let Err(error) = written else { return Ok(()) };
         let error = StorageError { verb: "write", path: self.log.path(), source: error };
         if error.is_full() {

@@ -30,6 +30,7 @@ mod signals;
 mod storage;
 mod tasks;
 mod tool_admin;
+mod watchdog;
 
 pub use error::{ConfigErrors, ForeignDirectories, NodeError};
 pub use klamm_config::keys;

@@ -6,6 +6,7 @@ use klamm_broker::supervision::report_panic;
 pub(crate) const LIVENESS_THREAD: &str = "klamm-liveness";
 pub(crate) const CONTROL_THREAD: &str = "klamm-control";
 pub(crate) const DATA_THREAD: &str = "klamm-data";
+pub(crate) const FLUSH_THREAD: &str = "klamm-flush";
 
 /// The name prefixes of the threads on which a panic does not stop the node. On a runtime's thread, a panic
 /// ends one task, see [`essential`](klamm_broker::supervision::essential). In a flush it takes the log
@@ -17,7 +18,7 @@ const SURVIVORS: [&str; 8] = [
     DATA_THREAD,
     klamm_registry::THREAD_NAME,
     klamm_tier::store::THREAD_NAME,
-    "klamm-flush",
+    FLUSH_THREAD,
     "klamm-disk",
     cleaner::THREAD_PREFIX,
 ];
@@ -30,6 +31,8 @@ pub(crate) fn install_hook() {
         let thread = thread.name().unwrap_or("without a name");
         let backtrace = std::backtrace::Backtrace::capture();
         tracing::error!(thread, %panic, %backtrace, "thread panicked");
+        // A panic may end the process.
+        crate::monitoring::log_writer::flush();
         on_panic(thread);
     }));
 }

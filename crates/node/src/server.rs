@@ -12,6 +12,7 @@ use std::time::Duration;
 use klamm_broker::broker::{Broker, BrokerFailure};
 use klamm_broker::controller::client::ControllerError;
 use klamm_broker::controller::lifecycle::BrokerPhase;
+use klamm_broker::storage::DISK_READERS_MAX;
 use klamm_broker::supervision::panicked_part;
 use klamm_config::keys;
 use klamm_log::fs::{LogFs, RealFs};
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{ForeignDirectories, NodeError};
 use crate::monitoring::admin_http::{AdminListener, NodeView};
+use crate::monitoring::log_writer;
 use crate::monitoring::metrics::{BrokerView, ControllerView, Observed};
 use crate::monitoring::telemetry::Telemetry;
 use crate::panics::{self, CONTROL_THREAD, DATA_THREAD, LIVENESS_THREAD};
@@ -45,6 +47,7 @@ use crate::settings::tier::log_probe;
 use crate::signals::stop_reason;
 use crate::storage::{StoredIdentity, birthmark, format_directories, keep_quorum, keep_to_owner, take_back};
 use crate::tasks;
+use crate::watchdog::{self, Watched};
 use klamm_broker::controller::client::{ControllerClient, ControllerClientConfig};
 use klamm_rpc::NodeIdentity;
 use start_log::{log_settings, warn_of_open_listeners, warn_of_temporary_dirs};
@@ -89,6 +92,16 @@ impl fmt::Debug for ServerOptions {
 /// # Errors
 /// Why it did not start, or stopped by itself.
 pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
+    log_writer::start().map_err(|source| NodeError::System { what: "start threads", source })?;
+    let outcome = run_node(sources, options);
+    // The caller would block while it prints the error, and nothing would restart the node.
+    if !log_writer::flush() && outcome.is_err() {
+        std::process::exit(1);
+    }
+    outcome
+}
+
+fn run_node(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     let mut checked = CheckedSettings::read(sources)?;
     let links = Arc::new(checked.secure()?);
     let tier = if checked.config.roles.broker { checked.open_tier()? } else { None };
@@ -107,9 +120,9 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         keep_to_owner(dir);
     }
     let tier = tier.map(|tier| TierConfig { place: birthmark::place(&config), ..tier });
-    let liveness = runtime(LIVENESS_THREAD, 1)?;
-    let control = runtime(CONTROL_THREAD, CONTROL_THREADS)?;
-    let data = runtime(DATA_THREAD, derived.socket_server.threads)?;
+    let liveness = runtime(LIVENESS_THREAD, 1, 0)?;
+    let control = runtime(CONTROL_THREAD, CONTROL_THREADS, 0)?;
+    let data = runtime(DATA_THREAD, derived.socket_server.threads, DISK_READERS_MAX * config.log_dirs.len())?;
     let shutdown_timeout = config.shutdown_timeout;
     let runtimes = Runtimes {
         liveness: liveness.handle().clone(),
@@ -117,6 +130,7 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         data: data.handle().clone(),
     };
     let formatted = identity.formatted.clone();
+    let watched = watchdog::start(&runtimes, &derived.control, Arc::clone(&links.health))?;
     let node = Node {
         config,
         derived,
@@ -125,9 +139,10 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         fs: Arc::clone(&fs),
         telemetry,
         runtimes,
+        observed: Observed::new(Arc::clone(&links.health)),
         links,
         tier,
-        observed: Observed::new(),
+        watched,
         options,
     };
     let outcome = control.block_on(node.live(shutdown_timeout));
@@ -153,9 +168,9 @@ fn raise_priority_once() {
     }
 }
 
-fn runtime(name: &'static str, threads: usize) -> Result<Runtime, NodeError> {
+fn runtime(name: &'static str, threads: usize, disk_readers: usize) -> Result<Runtime, NodeError> {
     let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(threads.max(1)).max_blocking_threads(BLOCKING_THREADS_MAX);
+    builder.worker_threads(threads.max(1)).max_blocking_threads(BLOCKING_THREADS_MAX + disk_readers);
     // A blocking thread would inherit the raised priority of the worker that starts it.
     if name == LIVENESS_THREAD {
         builder.on_thread_start(klamm_os::reset_thread_priority).on_thread_unpark(raise_priority_once);
@@ -210,6 +225,7 @@ struct Node {
     links: Arc<NodeLinks>,
     tier: Option<TierConfig>,
     observed: Observed,
+    watched: watch::Sender<Watched>,
     options: ServerOptions,
 }
 
@@ -249,6 +265,7 @@ impl Node {
             }
         };
         self.observed.set_stopping();
+        self.watched.send_replace(Watched::default());
         let is_dead = outcome.as_ref().is_err_and(NodeError::is_of_a_dead_part);
         let time = if is_dead { FAILED_STOP.min(shutdown_timeout) } else { shutdown_timeout };
         let deadline = Deadline::after(time);
@@ -379,6 +396,7 @@ impl Node {
             let status = controller.status();
             let view = ControllerView { status: status.clone(), metrics: controller.metrics() };
             self.observed.set_controller(view);
+            self.watched.send_modify(|roles| roles.controller = Some(controller.supervision()));
             started.controller = Some(controller);
             if self.config.roles.broker {
                 self.until_quorum_known(status).await?;
@@ -394,6 +412,9 @@ impl Node {
                 validation: broker.validation.clone(),
                 overload: broker.overload.clone(),
             });
+            let health = Arc::clone(&self.links.health);
+            broker.broker().add_alarm_source(move || health.alarm());
+            self.watched.send_modify(|roles| roles.broker = Some(broker.broker().clone()));
             started.broker = Some(broker);
         }
         Ok(())

@@ -49,6 +49,7 @@ pub async fn stop_reason(follow_stdin: bool) -> std::io::Result<StopReason> {
             _ = terminate.recv() => {}
         }
         tracing::warn!("second signal received: exiting immediately; logs are recovered at the next start");
+        crate::monitoring::log_writer::flush();
         process::exit(EXIT_FORCED);
     }));
     Ok(reason)

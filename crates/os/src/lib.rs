@@ -25,8 +25,10 @@ mod limits;
 #[cfg(target_os = "linux")]
 mod linux;
 mod portable;
+mod threads;
 
 pub use limits::ResourceLimits;
+pub use threads::{Operation, ThreadInfo, ThreadProgress, ThreadState, thread_progress};
 
 /// Calls the function of this system. Without debug assertions, the choice is made at compile time.
 macro_rules! dispatch {
@@ -42,6 +44,11 @@ macro_rules! dispatch {
 /// Makes the bytes and the length of a file durable, also in the cache of the drive.
 pub fn sync_data(file: &File) -> io::Result<()> {
     dispatch!(sync_data(file))
+}
+
+/// Like [`sync_data`] for the first `len` bytes of a file that is open for writing. It may sync more.
+pub fn sync_prefix(file: &File, len: u64) -> io::Result<()> {
+    dispatch!(sync_prefix(file, len))
 }
 
 /// Like [`sync_data`], with all metadata. For a directory, this makes its entries durable.
@@ -112,6 +119,16 @@ pub fn host_name() -> Option<String> {
 /// The system's file of trusted certificate authorities, where it is not in one of the places that are usual on Linux.
 pub fn unusual_trust_store() -> Option<PathBuf> {
     dispatch!(unusual_trust_store())
+}
+
+/// All threads of this process; `None` if the system does not report them.
+pub fn thread_states() -> Option<Vec<ThreadInfo>> {
+    dispatch!(thread_states())
+}
+
+/// An id for the calling thread, which must ask only once.
+fn thread_id() -> u32 {
+    dispatch!(thread_id())
 }
 
 /// Gives the calling thread the lowest priority, if the system can do so for a single thread.

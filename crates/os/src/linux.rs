@@ -17,7 +17,7 @@ use rustix::process::{Gid, Resource, Rlimit, Uid, getrlimit, setrlimit};
 use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::{ProcessUsage, portable};
+use crate::{ProcessUsage, ThreadInfo, ThreadState, portable};
 
 /// The type of ext4, from statfs(2).
 const EXT4_SUPER_MAGIC: FsWord = 0xEF53;
@@ -36,6 +36,13 @@ pub(crate) fn is_switched_off() -> bool {
 
 pub(crate) fn sync_data(file: &File) -> io::Result<()> {
     file.sync_data()
+}
+
+/// `msync` of a shared mapping is an `fdatasync` of that range (`vfs_fsync_range` in `mm/msync.c`), however the bytes
+/// were written. `sync_file_range` would leave out the file's length and the drive's cache. The mapping is never accessed.
+pub(crate) fn sync_prefix(file: &File, len: u64) -> io::Result<()> {
+    let map = |len| memmap2::MmapOptions::new().len(len).map_raw(file).ok();
+    usize::try_from(len).ok().and_then(map).map_or_else(|| sync_data(file), |mapping| mapping.flush())
 }
 
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {
@@ -106,6 +113,28 @@ pub(crate) fn unusual_trust_store() -> Option<PathBuf> {
     None
 }
 
+pub(crate) fn thread_id() -> u32 {
+    rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs()
+}
+
+/// Reads `ID (NAME) STATE` from the start of each thread's `stat` (`proc_pid_stat(5)`).
+pub(crate) fn thread_states() -> Option<Vec<ThreadInfo>> {
+    let read = |entry: fs::DirEntry| {
+        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
+        let (id, rest) = stat.split_once(" (")?;
+        let (name, rest) = rest.rsplit_once(") ")?;
+        let state = match rest.chars().next()? {
+            'R' => ThreadState::Runnable,
+            'D' => ThreadState::DiskWait,
+            _ => ThreadState::Blocked,
+        };
+        Some(ThreadInfo { id: id.parse().ok()?, name: name.to_owned(), state })
+    };
+    let threads: Vec<_> = fs::read_dir("/proc/self/task").ok()?.flatten().filter_map(read).collect();
+    // Without free descriptors, not even the caller is found.
+    threads.iter().any(|thread| thread.id == thread_id()).then_some(threads)
+}
+
 /// On Linux, each thread has its own priority. A failure is harmless.
 pub(crate) fn lower_thread_priority() {
     let _ = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
@@ -159,6 +188,13 @@ mod tests {
         let (socket, _peer) = connected();
         set_unacknowledged_timeout(socket.as_fd(), Duration::from_millis(800)).unwrap();
         assert_eq!(rustix::net::sockopt::tcp_user_timeout(&socket), Ok(800));
+    }
+
+    #[test]
+    fn the_calling_thread_is_runnable() {
+        let own = || thread_states().unwrap().into_iter().find(|thread| thread.id == thread_id()).unwrap();
+        let own = std::thread::Builder::new().name("a) D (b".to_owned()).spawn(own).unwrap().join().unwrap();
+        assert_eq!((own.name.as_str(), own.state), ("a) D (b", ThreadState::Runnable));
     }
 
     #[test]

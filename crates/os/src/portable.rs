@@ -7,6 +7,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use rustix::io::{Errno, retry_on_intr};
@@ -99,6 +100,19 @@ pub(crate) fn raise_open_files_limit() -> Option<u64> {
     let wanted = limit.maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX).max(current);
     let raised = Rlimit { current: Some(wanted), maximum: limit.maximum };
     Some(if setrlimit(Resource::Nofile, raised).is_ok() { wanted } else { current })
+}
+
+pub(crate) fn sync_prefix(file: &File, _len: u64) -> io::Result<()> {
+    sync_data(file)
+}
+
+pub(crate) fn thread_id() -> u32 {
+    static NEXT: AtomicU32 = AtomicU32::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+pub(crate) fn thread_states() -> Option<Vec<crate::ThreadInfo>> {
+    None
 }
 
 pub(crate) fn process_usage() -> ProcessUsage {

@@ -11,11 +11,13 @@
 //! caller samples the disk at regular intervals. Time is counted in these samples, so a process that was
 //! paused does not mistake its disk for a hung one.
 
+mod backlog;
 mod fetch_gate;
 
 use std::collections::VecDeque;
 use std::fmt;
 
+pub use backlog::DiskBacklog;
 pub use fetch_gate::FetchGate;
 
 /// The number of samples in one hang timeout. The constants below count samples too; the durations in their
@@ -41,8 +43,8 @@ const RELAPSE: u64 = 10 * PROBATION;
 const RELAPSES_MAX: u32 = 5;
 /// Another broker's disk counts as faster only if it is this many times as fast.
 const PEER_FACTOR: u64 = 10;
-/// While this many samples of the window were late, the process waits for the CPU. A sync then takes several periods of
-/// its CPU quota on any disk, so a slow one must take `BUSY_FACTOR` times as long (2 s).
+/// While this many samples of the window were late, a sync is slow on any disk: it waits for the CPU quota, or behind a
+/// backlog. A slow one must then take `BUSY_FACTOR` times as long (2 s).
 const LATE_SAMPLES_MAX: u32 = 10;
 const BUSY_FACTOR: u64 = 8;
 
@@ -166,7 +168,7 @@ impl DiskMonitor {
         }
     }
 
-    /// The last sample was late, because the process had to wait for the CPU.
+    /// The last sample was late, because the process had to wait for the CPU, or the disk was writing a backlog.
     pub fn on_late_sample(&mut self) {
         self.late_samples |= 1;
     }
@@ -174,6 +176,11 @@ impl DiskMonitor {
     /// Whether the caller should write and sync a small file, unless it is still doing so.
     pub fn wants_probe(&self) -> bool {
         self.oldest_call >= DOUBT || (self.demoted_for.is_some() && self.now.is_multiple_of(PROBE))
+    }
+
+    /// Whether a call is waiting and no sync ends, so that the disk is hung or may soon be.
+    pub fn is_stalled(&self) -> bool {
+        self.stalled() > DOUBT
     }
 
     /// Whether the caller should ask the other brokers for their latencies.

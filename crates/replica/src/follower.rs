@@ -21,12 +21,8 @@ use crate::effect::Effect;
 use crate::errors::{Alarm, FetchError};
 use crate::event::{FetchId, FetchResponse, FetchedRecords, FollowerFetch, TieredStart};
 use crate::partition::{LogOperation, Partition, Step, backoff_ms};
-use crate::registration::{Durability, Registration};
+use crate::registration::Registration;
 use crate::truncation::truncation_target;
-
-/// How many responses a follower appends between two completed flushes. It bounds the data that waits for the
-/// disk, and with it the duration of a flush.
-const APPENDS_PER_FLUSH_MAX: u8 = 8;
 
 /// A fetch without a result yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,16 +71,13 @@ pub(crate) struct Follower {
     leader_high_watermark: Offset,
     /// The leader's log end in its last response, if it sends one.
     leader_end_offset: Option<Offset>,
-    /// The number of responses appended since a flush last completed. Appends with `write.caching=true` are
-    /// not counted.
-    appends_since_flush: u8,
 }
 
 /// Leaves out the retry timing.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.leader, self.epoch, self.leader_high_watermark).hash(state);
-        (self.leader_end_offset, self.appends_since_flush).hash(state);
+        self.leader_end_offset.hash(state);
         std::mem::discriminant(&self.fetch).hash(state);
         if let FetchState::Outstanding(outstanding) = self.fetch {
             outstanding.hash(state);
@@ -109,7 +102,6 @@ impl Follower {
             failures: 0,
             leader_high_watermark,
             leader_end_offset: None,
-            appends_since_flush: 0,
         };
         let log = &partition.log;
         // Drop an epoch that this replica led without writing: the leader may have records of other epochs
@@ -203,7 +195,7 @@ impl Follower {
     /// would take the fetched offset as acknowledged. One process leads for a whole leader epoch, so the
     /// leader's version cannot change during a fetch.
     fn may_fetch_ahead(&self) -> bool {
-        self.leader_end_offset.is_some() && self.appends_since_flush < APPENDS_PER_FLUSH_MAX
+        self.leader_end_offset.is_some()
     }
 
     pub(crate) fn on_fetch_answered(
@@ -309,16 +301,12 @@ impl Follower {
         }
         log.log_end_offset.advance_to(records.end_offset);
         step.push(Effect::AdvanceLogEnd(records.end_offset));
-        if partition.config.durability == Durability::Flushed {
-            self.appends_since_flush = self.appends_since_flush.saturating_add(1);
-        }
         partition.request_flush(step);
         self.adopt_bounds(records, partition, step);
         self.maybe_fetch(partition, step);
     }
 
     pub(crate) fn on_flushed(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
-        self.appends_since_flush = 0;
         self.advance_high_watermark(partition, step);
         self.maybe_fetch(partition, step);
     }

@@ -171,7 +171,8 @@ impl Leader {
         step: &mut Step<'_>,
     ) {
         let progress = self.followers.get_or_insert_with(fetch.broker, FollowerProgress::default);
-        progress.record(step.now, fetch, partition.log.log_end_offset);
+        // In a burst all disks are behind, so a follower lags only if it has flushed less than the leader.
+        progress.record(step.now, fetch, partition.log.held_end_offset(partition.config.durability));
         self.maybe_propose(partition, step);
         self.maybe_advance_high_watermark(partition, step);
         self.complete_deletions(partition, step);

@@ -1,14 +1,11 @@
-//! Decides whether other brokers are silent, and whether this one is busy, hung, paused or cut off.
+//! Decides whether other brokers are silent, and whether this one is busy, paused or cut off.
 //!
 //! | a broker is | if | then |
 //! |---|---|---|
 //! | *busy* | its timers are repeatedly late, as under a CPU quota | it asks for twice the silence timeout, and gives as much |
 //! | *silent* | it does not respond to pings | its peers report it |
-//! | *hung* | it responds, but its other threads make no progress | it asks to be fenced |
 
 mod busyness;
 mod detector;
-mod progress;
 
 pub use detector::{Action, Isolation, PeerId, PingResponse, SilenceDetector};
-pub use progress::ProgressSample;

@@ -35,6 +35,7 @@ use crate::peers::BrokerPeers;
 use crate::peers::links::PeerLinks;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::{MetadataPeers, ReplicaFetchers};
+use crate::replication::handover::Handovers;
 use crate::replication::service::ReplicaService;
 use crate::storage::compaction_watch::follow_other_replicas;
 use crate::storage::log_dirs::LogDirs;
@@ -100,11 +101,12 @@ impl StartingBroker {
         tasks.spawn(essential("the probes of replication streams", probing));
         let proposing = proposer.run(controller.clone(), shutdown.clone().cancelled_owned());
         tasks.spawn_on(essential("the ISR proposer", proposing), &options.control);
-        let loader = MetadataLoader::new(controller.clone(), Arc::clone(&metadata))
-            .with_publisher(Arc::clone(&replicas))
-            .with_store(Arc::clone(&store));
         let links =
             Links { identity, clock, controller, metadata, replicas, peer_links: PeerLinks::default() };
+        let loader = MetadataLoader::new(links.controller.clone(), Arc::clone(&links.metadata))
+            .with_publisher(Handovers { replicas: Arc::clone(&links.replicas), peers: links.peers(&options) })
+            .with_publisher(Arc::clone(&links.replicas))
+            .with_store(Arc::clone(&store));
         let following = follow_other_replicas(Arc::clone(&links.replicas), links.peers(&options));
         tasks.spawn(essential("the watch of other replicas' compaction", following));
         Ok(Self { options, directory, links, store, loader, fetchers, lease, shutdown, tasks })

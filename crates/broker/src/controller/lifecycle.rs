@@ -212,11 +212,11 @@ impl BrokerLifecycle {
             .send_if_modified(|requested| std::mem::replace(&mut requested.is_blocked, value) != value);
     }
 
-    /// Sets whether the broker should be fenced because it makes no progress. Returns whether that is a change.
-    pub(crate) fn set_hung(&self, value: bool) -> bool {
+    /// Sets whether the broker should be fenced because it makes no progress.
+    pub fn set_hung(&self, value: bool) {
         self.shared
             .requested
-            .send_if_modified(|requested| std::mem::replace(&mut requested.is_hung, value) != value)
+            .send_if_modified(|requested| std::mem::replace(&mut requested.is_hung, value) != value);
     }
 
     /// Whether the broker is fenced, and is blocked or hung. Its clients must then be disconnected. Before the fence,

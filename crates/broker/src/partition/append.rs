@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use klamm_log::{AppendError as LogAppendError, AppendOrigin, TransactionGuard};
 use klamm_replica::{Acknowledged, Acks, AppendError, AppendId, AppendRequest, Event};
-use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use klamm_types::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use tokio::sync::oneshot;
 
 use super::lock::Unavailable;
@@ -131,6 +131,17 @@ impl PartitionHandle {
         begun.map_err(|error| LogAppendError::Producer(error).into())
     }
 
+    /// Stops acknowledging with `acks=1`, because `successor` is elected for `epoch`. Returns whether there is nothing
+    /// left to wait for.
+    pub fn hand_over(&self, successor: BrokerId, epoch: LeaderEpoch) -> bool {
+        let Ok(mut state) = self.enter() else { return true };
+        state.successor_epoch = state.successor_epoch.max(epoch);
+        let end = state.unreplicated_end.min(self.log().log_end_offset());
+        state.replica.leader_epoch() >= epoch
+            || end <= self.log().high_watermark()
+            || state.replica.follower(successor).is_none_or(|progress| progress.holds_all(end))
+    }
+
     fn try_append(&self, records: Bytes, options: &AppendOptions) -> Outcome {
         // Check the records before taking the lock, so that other appends do not wait for the decompression.
         // A replica that is not leader will reject the append anyway.
@@ -149,6 +160,9 @@ impl PartitionHandle {
     fn append_locked(&self, state: &mut State, records: Records, options: &AppendOptions) -> Outcome {
         if let Err(refusal) = self.admit_writer(state, || records.sequenced_producer()) {
             return Outcome::Known(Err(refusal.into()));
+        }
+        if options.acks == Acks::Leader && state.replica.leader_epoch() < state.successor_epoch {
+            return Outcome::Known(Err(AppendError::LeaseExpired.into()));
         }
         let first_sequence = options.first_sequence;
         state.last_id += 1;
@@ -174,6 +188,10 @@ impl PartitionHandle {
         if let Some(info) = io.appended.filter(|info| !info.is_duplicate) {
             let records = info.first_offset.distance_to(info.last_offset) + 1;
             self.context.metrics.records_in.add(records);
+            if acks == Acks::Leader {
+                state.unreplicated_end = info.last_offset.next();
+                self.context.metrics.unreplicated_acks.add(1);
+            }
         }
         outcome
     }

@@ -56,7 +56,7 @@ impl PartitionHandle {
                 }
             }
             let Some(effect) = queue.pop_front() else { break };
-            let effect = state.fetch_gate.pass(effect, || self.must_stay_out());
+            let effect = state.fetch_gate.pass(effect, || self.must_hold_fetch());
             next = effect.and_then(|effect| self.carry_out(state, effect, io));
         }
         BUFFERS.set((effects, queue));
@@ -94,7 +94,11 @@ impl PartitionHandle {
                 self.shared.flush_queue.request_log_start(&self.shared.log);
                 waiters.wake(Interest::Anything);
             }
-            Effect::AdvanceLogEnd(_) => waiters.wake(Interest::Anything),
+            Effect::AdvanceLogEnd(_) => {
+                waiters.wake(Interest::Anything);
+                // With `write.caching`, nothing else requests this flush.
+                self.flush_backlog();
+            }
             Effect::AdvanceHighWatermark(offset) => {
                 self.shared.log.advance_high_watermark(offset);
                 waiters.wake(Interest::Committed);
@@ -296,18 +300,8 @@ impl PartitionHandle {
 
     /// Sends the fetch that was held back, if the follower may catch up again.
     pub(super) fn release_fetches(&self, state: &mut State) {
-        for effect in state.fetch_gate.release(|| self.must_stay_out()) {
+        for effect in state.fetch_gate.release(|| self.must_hold_fetch()) {
             self.carry_out(state, effect, &mut StepIo::default());
-        }
-    }
-
-    /// Whether this follower must not catch up, because its disk is demoted.
-    fn must_stay_out(&self) -> bool {
-        let health = self.shared.disks.current().health();
-        health.is_demoted() && {
-            let role = self.role.load();
-            !role.in_sync_replicas.contains(&self.context.node)
-                && health.should_stay_out(role.in_sync_replicas.len(), role.min_in_sync_replicas)
         }
     }
 }

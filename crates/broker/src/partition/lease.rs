@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwapOption;
 use foldhash::HashMap;
@@ -25,6 +25,7 @@ struct Shared {
     interrupted_at: Mutex<Timestamp>,
     /// See [`SessionLease::renewed_at`].
     renewed_at: AtomicI64,
+    is_in_doubt: AtomicBool,
     /// The last answers of the other brokers; `None` unless leaders may serve when their followers confirm
     /// them.
     confirmations: ArcSwapOption<BTreeMap<BrokerId, PeerEpochs>>,
@@ -54,6 +55,7 @@ impl SessionLease {
             limit: AtomicI64::new(i64::MAX),
             interrupted_at: Mutex::new(Timestamp(i64::MIN)),
             renewed_at: AtomicI64::new(i64::MIN),
+            is_in_doubt: AtomicBool::new(false),
             confirmations: ArcSwapOption::empty(),
         }))
     }
@@ -122,6 +124,16 @@ impl SessionLease {
     /// after a pause.
     pub(crate) fn limit(&self, limit: Option<Timestamp>) {
         self.0.limit.store(limit.map_or(i64::MAX, |limit| limit.0), Ordering::Release);
+    }
+
+    /// Whether this broker may soon give up its leaderships. `acks=1` then waits like `acks=all`, so that the new leaders
+    /// have all acknowledged records.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.0.is_in_doubt.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_in_doubt(&self, value: bool) {
+        self.0.is_in_doubt.store(value, Ordering::Relaxed);
     }
 
     /// When the lease expires.

@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
+use klamm_os::Operation;
 use klamm_replica::{Input, Suspension, SuspensionEffect, SuspensionEvent};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -41,6 +42,7 @@ impl PartitionLock {
 pub(super) struct Entered<'a> {
     state: MutexGuard<'a, State>,
     is_poisoned: &'a AtomicBool,
+    _watched: Operation,
 }
 
 impl Deref for Entered<'_> {
@@ -90,7 +92,7 @@ impl PartitionHandle {
             self.suspend(SuspensionEvent::RequestFailed);
             return Err(Unavailable::Hung);
         };
-        let mut state = Entered { state, is_poisoned: &lock.is_poisoned };
+        let mut state = Entered { state, is_poisoned: &lock.is_poisoned, _watched: Operation::begin() };
         if lock.is_poisoned.load(Ordering::Relaxed) {
             state.deletions.clear();
             self.shared.appends.fail_all();
@@ -102,6 +104,10 @@ impl PartitionHandle {
             self.resume(&mut state);
         }
         Ok(state)
+    }
+
+    pub(crate) fn is_locked(&self) -> bool {
+        self.shared.lock.state.is_locked()
     }
 
     /// Handles `input` now, or in its turn when the disk responds again.

@@ -109,11 +109,9 @@ impl PartitionReader {
     pub(super) fn lease_for(&self, acks: Acks) -> (Acks, Timestamp) {
         let now = self.now();
         let session = self.context.lease.until();
-        if now < session {
-            return (acks, session);
-        }
-        let acks = if acks == Acks::Leader { Acks::All } else { acks };
-        (acks, self.confirmed_until(now).unwrap_or(session))
+        let is_sure = now < session && !self.context.lease.is_in_doubt();
+        let acks = if acks == Acks::Leader && !is_sure { Acks::All } else { acks };
+        (acks, if now < session { session } else { self.confirmed_until(now).unwrap_or(session) })
     }
 
     /// Until when this leader may serve without a session.

@@ -14,6 +14,7 @@ use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{RpcError, TrafficClass};
 use klamm_types::{Alarm, AlarmCode, BrokerEpoch, BrokerId, ResponseTimes, Timestamp};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -46,23 +47,31 @@ struct DeadLink {
     alarm: Option<String>,
 }
 
-/// The dead links of this broker. Clones share them.
+/// What this broker's pings have shown. Clones share it.
 #[derive(Clone, Default, Debug)]
-pub struct PeerLinks(watch::Sender<BTreeMap<BrokerId, DeadLink>>);
+pub struct PeerLinks {
+    dead: watch::Sender<BTreeMap<BrokerId, DeadLink>>,
+    needing_hand_over: Arc<Mutex<BTreeSet<BrokerId>>>,
+}
 
 impl PeerLinks {
+    /// The brokers that have acknowledged records before they were replicated.
+    pub(crate) fn needing_hand_over(&self) -> BTreeSet<BrokerId> {
+        self.needing_hand_over.lock().clone()
+    }
+
     pub fn is_dead(&self, broker: BrokerId) -> bool {
-        self.0.borrow().contains_key(&broker)
+        self.dead.borrow().contains_key(&broker)
     }
 
     /// Waits until the link to `broker` is dead.
     pub async fn died(&self, broker: BrokerId) {
         // It cannot fail while `self` has the sender.
-        drop(self.0.subscribe().wait_for(|dead| dead.contains_key(&broker)).await);
+        drop(self.dead.subscribe().wait_for(|dead| dead.contains_key(&broker)).await);
     }
 
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
-        let dead = self.0.borrow();
+        let dead = self.dead.borrow();
         let messages = dead.values().filter_map(|link| link.alarm.clone());
         messages.map(|message| Alarm::new(AlarmCode::PeerUnreachable, message)).collect()
     }
@@ -146,7 +155,7 @@ impl LinkMonitor {
             let active = self.brokers.other_active();
             links.retain(|peer, _| active.contains(peer));
             let dead = links.iter().filter_map(|(peer, link)| Some((peer.0, link.dead.clone()?))).collect();
-            self.brokers.links.0.send_if_modified(|was| std::mem::replace(was, dead) != *was);
+            self.brokers.links.dead.send_if_modified(|was| std::mem::replace(was, dead) != *was);
             let next_death = links.values().filter_map(|link| link.dies_in(self.clock.now())).min();
             tokio::select! {
                 biased;
@@ -221,7 +230,7 @@ impl LinkMonitor {
     /// Passes the dead links on to the replicas, and repeats that for those that are created later.
     async fn inform_replicas(&self) {
         let Some(timeout_ms) = self.silence_timeout_ms else { return };
-        let mut dead = self.brokers.links.0.subscribe();
+        let mut dead = self.brokers.links.dead.subscribe();
         let mut informed = BTreeSet::new();
         let mut repeat_at = Instant::now();
         loop {
@@ -276,7 +285,13 @@ pub(crate) async fn ping(
         channels.on_timeout(&address, TrafficClass::Liveness);
         return Err(RpcError::TimedOut);
     };
-    response
+    let response = response?;
+    let mut needing = brokers.links.needing_hand_over.lock();
+    match response.needs_hand_over {
+        true => needing.insert(broker),
+        false => needing.remove(&broker),
+    };
+    Ok(response)
 }
 
 #[cfg(test)]

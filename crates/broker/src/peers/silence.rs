@@ -5,8 +5,6 @@
 //! if it was paused for the silence timeout, or if neither the others nor a controller respond. The rules are in
 //! [`klamm_replica::silence`].
 
-mod progress;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -31,7 +29,6 @@ use crate::peers::BrokerPeers;
 use crate::peers::links::ping;
 
 pub use klamm_replica::silence::Isolation;
-pub(crate) use progress::ProgressProbe;
 
 /// How many brokers each one pings, so that the cost per broker does not grow with the cluster.
 const PEERS_MAX: usize = 4;
@@ -47,7 +44,6 @@ pub(crate) struct SilenceWatch {
     pub(crate) lease: SessionLease,
     pub(crate) lifecycle: BrokerLifecycle,
     pub(crate) isolation: watch::Sender<Isolation>,
-    pub(crate) progress: ProgressProbe,
     /// What this broker responds to pings.
     pub(crate) own_response: watch::Sender<pb::PingResponse>,
 }
@@ -63,7 +59,7 @@ struct Calls {
 impl SilenceWatch {
     /// Runs until it is dropped. It must share its runtime with the heartbeats, so that it stalls when they
     /// do.
-    pub(crate) async fn run(mut self, timeout_ms: u32) {
+    pub(crate) async fn run(self, timeout_ms: u32) {
         let mut detector = SilenceDetector::new(timeout_ms);
         let mut calls = Calls::default();
         loop {
@@ -71,15 +67,11 @@ impl SilenceWatch {
             while let Some(ended) = calls.pings.try_join_next() {
                 match ended {
                     Ok((peer, Some((response, took)))) => {
-                        let pb::PingResponse { silence_timeout_ms, is_busy, stalled_ms } = response;
+                        let pb::PingResponse { silence_timeout_ms, is_busy, .. } = response;
                         if silence_timeout_ms > 0 && !detector.may_report(peer) {
                             tracing::debug!(broker = %peer.0, "broker responds to pings; it is reported if it stops");
                         }
-                        detector.on_response(
-                            peer,
-                            PingResponse { silence_timeout_ms, is_busy, stalled_ms },
-                            took,
-                        );
+                        detector.on_response(peer, PingResponse { silence_timeout_ms, is_busy }, took);
                     }
                     Ok((peer, None)) => detector.on_error(peer, self.clock.now()),
                     // The panic is passed on, because the peer of a lost ping would never be pinged again.
@@ -92,7 +84,6 @@ impl SilenceWatch {
             let watched = peers(&self.brokers.metadata.image(), self.brokers.identity.node_id());
             let now = self.clock.now();
             detector.on_renewed(self.lease.renewed_at());
-            detector.maybe_sample_progress(now, || self.progress.sample());
             for action in detector.tick(now, &watched) {
                 self.carry_out(action, &detector, &mut calls);
             }
@@ -111,22 +102,18 @@ impl SilenceWatch {
     }
 
     fn publish_own_state(&self, detector: &SilenceDetector) {
-        let PingResponse { silence_timeout_ms, is_busy, stalled_ms } = detector.own_response();
-        self.own_response.send_replace(pb::PingResponse { silence_timeout_ms, is_busy, stalled_ms });
+        let PingResponse { silence_timeout_ms, is_busy } = detector.own_response();
+        self.own_response.send_replace(pb::PingResponse {
+            silence_timeout_ms,
+            is_busy,
+            ..Default::default()
+        });
         match (self.lifecycle.set_busy(is_busy), is_busy) {
             (true, true) => tracing::info!(
                 silence_timeout_ms,
                 "this process waits for the CPU; other brokers give it more time"
             ),
             (true, false) => tracing::info!("this process no longer waits for the CPU"),
-            (false, _) => {}
-        }
-        let is_hung = detector.is_hung();
-        match (self.lifecycle.set_hung(is_hung), is_hung) {
-            (true, true) => {
-                tracing::warn!(stalled_ms, "this broker makes no progress; it is fenced until it does");
-            }
-            (true, false) => tracing::info!("this broker no longer counts as hung"),
             (false, _) => {}
         }
     }

@@ -20,6 +20,7 @@ use std::time::Duration;
 use klamm_log::fs::{LogFs, OpenMode, write_all_at};
 use klamm_replica::{DiskHealth, DiskMonitor};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 pub(crate) use threads::{DiskThreads, wait_unless};
@@ -33,6 +34,9 @@ use timed_fs::TimedFs;
 const PROBE_FILE: &str = "disk-probe";
 /// After this many samples a write counts as stuck, if its disk is hung.
 const WRITE_SAMPLES_MAX: u64 = 4;
+
+/// How many fetches may wait for one disk at a time, each on a blocking thread.
+pub const DISK_READERS_MAX: usize = 16;
 
 /// What the monitor of a disk needs in order to decide on it.
 #[derive(Default)]
@@ -53,6 +57,12 @@ pub struct Disk {
     /// Whether the health differs from the default. A healthy disk is read without the monitor's lock.
     is_troubled: AtomicBool,
     hangs_in_writes: AtomicBool,
+    is_stalled: AtomicBool,
+    /// See [`BrokerConfig::disk_backlog_bytes`].
+    pub(crate) backlog_limit: u64,
+    /// For reads of old records by consumers that are near the end of their log, and by those far behind.
+    pub(crate) near_reads: Arc<Semaphore>,
+    pub(crate) far_reads: Arc<Semaphore>,
     demotions: AtomicU64,
     /// When the last probe ended, and how long it took. Locked during a probe.
     last_probe: Arc<tokio::sync::Mutex<Option<(Instant, Duration)>>>,
@@ -76,6 +86,10 @@ pub(crate) fn of_config(fs: &mut Arc<dyn LogFs>, config: &BrokerConfig) -> io::R
             monitor: timeout_ms.map(|millis| Mutex::new(DiskMonitor::new(millis))),
             is_troubled: AtomicBool::new(false),
             hangs_in_writes: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
+            backlog_limit: config.disk_backlog_bytes,
+            near_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
+            far_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
             demotions: AtomicU64::new(0),
             last_probe: Arc::default(),
             threads: has_threads.then(DiskThreads::start).transpose()?,
@@ -128,9 +142,9 @@ impl Disk {
         self.hangs_in_writes.load(Ordering::Relaxed)
     }
 
-    /// Whether a write or sync may be in progress. They are not tracked if demotion is turned off.
-    pub(crate) fn may_have_calls(&self) -> bool {
-        self.monitor.is_none() || !self.calls.is_empty()
+    /// See [`DiskMonitor::is_stalled`].
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
     }
 
     /// The threads on which the partitions of this disk must write, if it has any.
@@ -149,7 +163,8 @@ impl Disk {
         let (sample, oldest_write) = self.calls.sample();
         let mut monitor = monitor.lock();
         monitor.on_sample(sample);
-        if is_late {
+        self.is_stalled.store(monitor.is_stalled(), Ordering::Relaxed);
+        if self.calls.take_backlog_mark() || is_late {
             monitor.on_late_sample();
         }
         let hangs = monitor.health().is_hung() && oldest_write >= WRITE_SAMPLES_MAX;

@@ -80,6 +80,26 @@ async fn a_new_leader_has_all_that_was_acknowledged_and_the_old_one_falls_into_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_handover_waits_for_records_with_acks_1_and_takes_no_more() {
+    let cluster = Cluster::of(&[1, 2]).await;
+    cluster.create_topic(&[1, 2], &[]).await;
+    cluster.append(1, Acks::All, &["a"]).await.unwrap();
+    cluster.network.cut(2);
+    cluster.append(1, Acks::Leader, &["b"]).await.unwrap();
+    let next = klamm_types::LeaderEpoch(cluster.registration().leader_epoch.0 + 1);
+    let leader = cluster.partition(1);
+    let is_done = || leader.hand_over(BrokerId(2), next);
+    assert!(!is_done() || cluster.registration().isr.len() == 1);
+    assert!(cluster.append(1, Acks::Leader, &["late"]).await.unwrap_err().is_definite());
+    cluster.network.heal(2);
+    cluster.until_committed(&[2], 2).await;
+    assert!(is_done());
+    cluster.elect(2, &[1, 2]).await;
+    cluster.elect(1, &[1, 2]).await;
+    assert_eq!(cluster.append(1, Acks::Leader, &["c"]).await.unwrap().base_offset, Offset(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_falls_silent_leaves_the_set_and_comes_back() {
     let cluster = Cluster::of(&[1, 2, 3]).await;
     cluster.create_topic(&[1, 2, 3], &[]).await;

@@ -1,5 +1,7 @@
 //! Appends decided entries, each at the offset that the decision assumed.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use klamm_metadata::{BATCH_BYTES_MAX, MetadataDelta, MetadataImage, MetadataRecord, encode_batch};
@@ -14,6 +16,8 @@ use crate::raft::{CommittedLeaderId, ENTRY_BYTES_MAX, EncodedRecords, LogId, Raf
 #[derive(Debug)]
 pub(crate) struct Appender {
     raft: Raft,
+    /// Each entry is a step, so that a long decision does not count as stuck.
+    steps: Arc<AtomicU64>,
     term: u64,
     latest: MetadataImage,
     next_index: u64,
@@ -30,9 +34,9 @@ pub(crate) enum NotAppended {
 
 impl Appender {
     /// Appends in `term`, after `committed`, which must include everything in the log.
-    pub(crate) fn new(raft: Raft, term: u64, committed: MetadataImage) -> Self {
+    pub(crate) fn new(raft: Raft, steps: Arc<AtomicU64>, term: u64, committed: MetadataImage) -> Self {
         let next_index = committed.provenance.last_offset.next().0.cast_unsigned();
-        Self { raft, term, latest: committed, next_index }
+        Self { raft, steps, term, latest: committed, next_index }
     }
 
     pub(crate) fn latest(&self) -> &MetadataImage {
@@ -98,6 +102,7 @@ impl Appender {
         }
         self.latest = delta.apply(provenance_of(expected));
         self.next_index += 1;
+        self.steps.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 

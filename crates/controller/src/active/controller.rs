@@ -1,5 +1,7 @@
 //! The task of the active controller: follows the leadership, handles requests, runs timers.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use klamm_control::Evidence;
@@ -24,6 +26,8 @@ use crate::status::ControllerStatus;
 
 /// How often expired sessions are checked; `klamm-control` requires at least every 200 ms.
 const TICK: Duration = Duration::from_millis(50);
+/// How often a controller that does not lead shows that it could.
+const STANDBY_TICK: Duration = Duration::from_millis(150);
 /// Pause before a broker is probed again if its last probes were not refused.
 const PROBE_AGAIN: Duration = Duration::from_millis(250);
 /// Limit for a change of voters, which blocks all other requests.
@@ -37,6 +41,8 @@ pub(crate) struct ActiveController {
     pub(crate) committed: watch::Receiver<MetadataImage>,
     pub(crate) status: watch::Sender<ControllerStatus>,
     pub(crate) leading: Option<Leadership>,
+    /// Counts the events that this task has handled, for the node's watchdog.
+    pub(crate) steps: Arc<AtomicU64>,
 }
 
 impl ActiveController {
@@ -44,10 +50,10 @@ impl ActiveController {
     pub(crate) async fn run(mut self, mut mailboxes: Mailboxes, shutdown: CancellationToken) {
         let mut leadership = self.raft.server_metrics();
         let mut committed = self.committed.clone();
-        let mut next_tick = Instant::now();
+        let mut ticked_at = Instant::now();
         loop {
-            // Only a leader needs the timer. A follower sleeps until the leadership changes.
-            let ticks = self.leading.is_some() || led_term(&leadership.borrow_watched()).is_some();
+            self.steps.fetch_add(1, Ordering::Relaxed);
+            let leads = self.leading.is_some() || led_term(&leadership.borrow_watched()).is_some();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
@@ -64,9 +70,13 @@ impl ActiveController {
                     }
                     self.follow_leadership().await;
                 }
-                () = sleep_until(next_tick), if ticks => {
-                    self.on_tick().await;
-                    next_tick = Instant::now() + TICK;
+                () = sleep_until(ticked_at + if leads { TICK } else { STANDBY_TICK }) => {
+                    match leads {
+                        true => self.on_tick().await,
+                        // This waits for Raft's core.
+                        false => _ = last_log_id(&self.raft).await,
+                    }
+                    ticked_at = Instant::now();
                 }
                 Some(command) = mailboxes.lifecycle.recv() => self.on_command(command).await,
                 Some(command) = mailboxes.changes.recv() => self.on_command(command).await,
@@ -112,7 +122,7 @@ impl ActiveController {
         if !has_applied_all {
             return;
         }
-        let appender = Appender::new(self.raft.clone(), term, committed);
+        let appender = Appender::new(self.raft.clone(), Arc::clone(&self.steps), term, committed);
         let mut leading = Leadership::new(term, appender, &self.settings, self.clock);
         if leading.bootstrap(&self.settings.control).await.is_err() {
             return;

@@ -26,6 +26,7 @@ use super::settings::ActiveSettings;
 use super::trash_log::log_trash_changes;
 use crate::ControllerError;
 use crate::clock::{Clock, SystemRandomness};
+use crate::detection::addresses_of;
 
 /// The state of one leadership.
 pub(crate) struct Leadership {
@@ -396,8 +397,7 @@ impl Leadership {
         Ok(None)
     }
 
-    /// Probe the address that other brokers use. The address for clients may lead elsewhere from here: with
-    /// containers whose ports are published on one machine, it may lead to this very node.
+    /// Returns `None` if a refused connection must not fence the broker. For a fenced one, it only frees the id.
     fn probe_order(
         &self,
         broker: BrokerId,
@@ -406,15 +406,9 @@ impl Leadership {
         settings: &ActiveSettings,
     ) -> Option<ProbeOrder> {
         let registration = self.appender.latest().cluster.broker(broker)?;
-        let name = settings.inter_broker_listener.as_deref();
-        let addresses = match name.and_then(|name| registration.endpoint(name)) {
-            Some(endpoint) => vec![NodeAddress::new(endpoint.host.clone(), endpoint.port)],
-            None => {
-                let endpoints = registration.endpoints.iter();
-                endpoints.map(|endpoint| NodeAddress::new(endpoint.host.clone(), endpoint.port)).collect()
-            }
-        };
-        Some(ProbeOrder { broker, epoch, addresses, at })
+        let addresses = addresses_of(registration, settings.inter_broker_listener.as_deref());
+        let is_direct = addresses.iter().all(|address| settings.paths.is_direct(address));
+        (is_direct || registration.fenced).then_some(ProbeOrder { broker, epoch, addresses, at })
     }
 
     /// All unfenced brokers. None of them has a stream to this controller yet.

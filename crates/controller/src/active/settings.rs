@@ -9,6 +9,7 @@ use klamm_types::BrokerId;
 #[derive(Clone)]
 pub(crate) struct ActiveSettings {
     pub(crate) node_id: BrokerId,
+    pub(crate) paths: crate::detection::Paths,
     pub(crate) control: ControlConfig,
     pub(crate) schema: Arc<dyn ConfigSchema + Send + Sync>,
     pub(crate) inter_broker_listener: Option<String>,

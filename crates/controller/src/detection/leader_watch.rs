@@ -21,7 +21,7 @@ use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Probe, is_refused_twice, probe};
+use super::{Paths, Probe, is_refused_twice, probe};
 use crate::last_contact::LastContact;
 use crate::raft::transport::RaftTransport;
 use crate::raft::wire::new_vote;
@@ -51,6 +51,7 @@ pub(crate) struct LeaderWatch {
     pub(crate) response_times: Arc<Mutex<ResponseTimes>>,
     /// See [`ControllerOptions::leader_silence`](crate::ControllerOptions::leader_silence).
     pub(crate) silence: Option<Duration>,
+    pub(crate) paths: Paths,
     pub(crate) this: u64,
     pub(crate) recovery_state: VoterRecoveryWatch,
 }
@@ -91,7 +92,7 @@ impl LeaderWatch {
             };
             watched = Some(leader.clone());
             let ended = tokio::select! {
-                ended = self.watch(&leader) => ended,
+                ended = self.watch_direct(&leader) => ended,
                 () = self.until_unresponsive(&leader) => {
                     if unresponsive.replace(leader.term) != Some(leader.term) {
                         tracing::warn!(
@@ -111,7 +112,7 @@ impl LeaderWatch {
             if ended {
                 pauses.reset();
             }
-            if is_refused_twice(&leader.address(), self.round_trip()).await {
+            if self.has_exited(&leader).await {
                 // Without a quorum the same dead leader is detected repeatedly; log it once.
                 if dead.as_ref() != Some(&leader) {
                     tracing::info!(
@@ -127,12 +128,15 @@ impl LeaderWatch {
         }
     }
 
+    async fn has_exited(&self, leader: &Leader) -> bool {
+        self.paths.is_direct(&leader.address())
+            && is_refused_twice(&leader.address(), self.round_trip()).await
+    }
+
     /// Takes part in an election that has stalled after the death of `former`. A candidate that cannot win
     /// may have raised the term before this node noticed the death, or just after a successor was elected.
     async fn resume_election(&self, former: &Leader) {
-        if !self.is_replaced_within(ATTEMPT, former.term).await
-            && is_refused_twice(&former.address(), self.round_trip()).await
-        {
+        if !self.is_replaced_within(ATTEMPT, former.term).await && self.has_exited(former).await {
             self.replace(former).await;
         }
     }
@@ -174,7 +178,7 @@ impl LeaderWatch {
         }
     }
 
-    /// Waits for any outcome of a call to the leader. An error counts as a response here, since a failed
+    /// Waits for a response of the leader. On a direct path an error counts as one, since a failed
     /// connection also ends the watch stream, which detects it.
     async fn call(&self, leader: &Leader) {
         let connection = self.transport.connection(leader.id, &leader.node, TrafficClass::Raft);
@@ -183,12 +187,17 @@ impl LeaderWatch {
             async move { RaftClient::new(channel).recall(request).await }
         };
         let interval = self.response_times.lock().hedge_interval();
-        drop(
-            self.transport
-                .channels
-                .call_hedged(&leader.address(), TrafficClass::Raft, interval, recall)
-                .await,
-        );
+        let address = leader.address();
+        while self
+            .transport
+            .channels
+            .call_hedged(&address, TrafficClass::Raft, interval, &recall)
+            .await
+            .is_err()
+            && !self.paths.is_direct(&address)
+        {
+            tokio::time::sleep(WAIT_STEP / 2).await;
+        }
     }
 
     fn round_trip(&self) -> Duration {
@@ -211,12 +220,21 @@ impl LeaderWatch {
         wait_until(&mut metrics, other).await
     }
 
+    /// Like [`watch`](Self::watch), but never returns behind a proxy, where the end of the stream shows nothing.
+    async fn watch_direct(&self, leader: &Leader) -> bool {
+        let was_established = self.watch(leader).await;
+        if self.paths.is_direct(&leader.address()) { was_established } else { std::future::pending().await }
+    }
+
     /// Keeps the stream open until it ends. Returns whether it was established.
     async fn watch(&self, leader: &Leader) -> bool {
         let connection = self.transport.connection(leader.id, &leader.node, TrafficClass::Raft);
         let Ok(mut client) = connection.client() else { return false };
         let request = pb::WatchRequest { header: Some(connection.header()) };
         let Ok(answer) = client.watch(request).await else { return false };
+        let paths = self.paths.clone();
+        let address = leader.address();
+        tokio::spawn(async move { paths.check(&address).await });
         let mut stream = answer.into_inner();
         let mut begun = false;
         while let Ok(Some(_)) = stream.message().await {

@@ -5,6 +5,7 @@
 //! changes in order, and completions are reported in order.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 use klamm_types::{Offset, mutant};
@@ -60,11 +61,31 @@ impl LostRecord {
     }
 }
 
+/// Shows whether the thread takes calls. Does not keep it alive.
+#[derive(Clone, Debug)]
+pub(crate) struct IoProgress {
+    commands: mpsc::WeakSender<Command>,
+    steps: Arc<AtomicU64>,
+}
+
+impl IoProgress {
+    /// The number of calls taken so far; `None` after the store has closed. Gives an idle thread one to take.
+    pub(crate) fn poll(&self) -> Option<u64> {
+        let commands = self.commands.upgrade()?;
+        let steps = self.steps.load(Ordering::Relaxed);
+        if commands.capacity() == QUEUE_LEN {
+            let _ = commands.try_send(Command::SaveCommitted);
+        }
+        Some(steps)
+    }
+}
+
 /// The handle of the thread. Dropping it completes the queued calls, writes the committed index and the
 /// recovery point, and waits for that.
 pub(super) struct IoThread {
     commands: Option<mpsc::Sender<Command>>,
     thread: Option<JoinHandle<()>>,
+    pub(super) progress: IoProgress,
 }
 
 impl IoThread {
@@ -75,10 +96,12 @@ impl IoThread {
         written_committed: Option<LogId>,
     ) -> Result<Self, LogStoreError> {
         let (sender, commands) = mpsc::channel(QUEUE_LEN);
-        let worker = Worker { shared, commands, flushed: Vec::new(), written_committed, _lock: lock };
+        let steps = Arc::default();
+        let progress = IoProgress { commands: sender.downgrade(), steps: Arc::clone(&steps) };
+        let worker = Worker { shared, commands, steps, flushed: Vec::new(), written_committed, _lock: lock };
         let builder = std::thread::Builder::new().name("metadata-log".to_owned());
         let thread = builder.spawn(move || worker.run()).map_err(LogStoreError::Thread)?;
-        Ok(Self { commands: Some(sender), thread: Some(thread) })
+        Ok(Self { commands: Some(sender), thread: Some(thread), progress })
     }
 
     /// Reserves a place in the queue, after which the call cannot be lost.
@@ -114,6 +137,7 @@ impl Drop for IoThread {
 struct Worker {
     shared: Arc<Shared>,
     commands: mpsc::Receiver<Command>,
+    steps: Arc<AtomicU64>,
     /// The appends to report after the next flush.
     flushed: Vec<IOFlushed<TypeConfig>>,
     /// The committed entry in the file.
@@ -126,6 +150,7 @@ impl Worker {
         while let Some(first) = self.commands.blocking_recv() {
             let mut next = Some(first);
             while let Some(command) = next {
+                self.steps.fetch_add(1, Ordering::Relaxed);
                 self.on_command(command);
                 next = if self.flushed.len() < QUEUE_LEN { self.commands.try_recv().ok() } else { None };
             }

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 
 use super::entry::{self, offset_of};
 use super::error::LogStoreError;
-use super::io_thread::{COMMITTED_LAG_MAX, Command, Done, IoThread, LostRecord, remove_before};
+use super::io_thread::{COMMITTED_LAG_MAX, Command, Done, IoProgress, IoThread, LostRecord, remove_before};
 use super::log_reader::LogReader;
 use super::shared::{NO_TIME, Shared};
 use super::types::{Entry, LogId, TypeConfig, Vote};
@@ -162,6 +162,10 @@ impl LogStore {
     /// Which acknowledged entries the log may have lost.
     pub(crate) fn lost(&self) -> Lost {
         self.shared.state().lost
+    }
+
+    pub(crate) fn io_progress(&self) -> IoProgress {
+        self.thread.progress.clone()
     }
 
     /// A handle to change [`lost`](Self::lost).

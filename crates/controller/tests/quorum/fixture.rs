@@ -325,7 +325,19 @@ async fn listen(address: &NodeAddress, routes: tonic::service::Routes) {
             Err(error) => panic!("{address}: {error}"),
         }
     };
-    let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
+    let (calls, incoming) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            let calls = calls.clone();
+            tokio::spawn(async move {
+                match klamm_rpc::first_bytes(&socket, Duration::from_secs(60)).await {
+                    Ok(klamm_rpc::Protocol::Probe) => drop(klamm_rpc::answer_probe(socket, false).await),
+                    _ => drop(calls.send(Ok(socket))),
+                }
+            });
+        }
+    });
+    let incoming = tokio_stream::wrappers::UnboundedReceiverStream::new(incoming);
     tokio::spawn(async move {
         serve(routes, incoming, std::future::pending(), ServerConfig::default()).await.unwrap();
     });

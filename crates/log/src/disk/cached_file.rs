@@ -1,6 +1,7 @@
 //! A file of a segment, which is opened when it is used and which the file cache may close.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -32,6 +33,8 @@ struct FileState {
     used: bool,
     /// Written since the last sync began.
     dirty: bool,
+    /// The appended bytes that no sync has covered. This only decides the size of syncs, and counts only while `dirty`.
+    appended: Range<u64>,
     /// Whether it was opened in a mode that creates missing files since the last
     /// [`CachedFile::take_created`].
     created: bool,
@@ -98,7 +101,14 @@ impl CachedFile {
     /// Notes that `file`, an open handle of this file, was changed, so that no sync has covered all of it. To
     /// be called after the change: a sync that began before may not have seen it.
     pub(crate) fn mark_written(self: &Arc<Self>, file: &Arc<dyn LogFile>) {
+        self.mark_appended(file, 0..0);
+    }
+
+    /// Like [`mark_written`](Self::mark_written), for new bytes at the end of the file.
+    pub(crate) fn mark_appended(self: &Arc<Self>, file: &Arc<dyn LogFile>, bytes: Range<u64>) {
         let mut state = self.lock();
+        let continues = state.dirty && state.appended.end == bytes.start;
+        state.appended = if continues { state.appended.start..bytes.end } else { bytes };
         state.dirty = true;
         // The cache may have closed it meanwhile. Keep the handle that wrote, since that one reports lost
         // pages.
@@ -148,8 +158,32 @@ impl CachedFile {
         std::mem::take(&mut self.lock().created)
     }
 
+    /// The appended bytes that no sync has covered.
+    pub(crate) fn unsynced(&self) -> Range<u64> {
+        let state = self.lock();
+        if state.dirty { state.appended.clone() } else { 0..0 }
+    }
+
     /// Makes everything written before this call durable. A failure ends the directory's service.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
+        let step = &self.dir.log_dir().sync_step;
+        let end = self.unsynced().end;
+        loop {
+            let left = self.unsynced();
+            if step.backlog(left.end - left.start) == 0 {
+                return self.sync_up_to(None);
+            }
+            let len = left.start + step.bytes();
+            self.sync_up_to(Some(len))?;
+            // Appends may be faster than the disk.
+            if len >= end {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Makes the first `len` bytes durable with one fsync, or all if there is no limit.
+    pub(crate) fn sync_up_to(&self, len: Option<u64>) -> Result<(), StorageError> {
         let _syncing = self.syncing.lock();
         let mut state = self.lock();
         if !state.dirty {
@@ -160,9 +194,17 @@ impl CachedFile {
             Some(handle) => Arc::clone(handle),
             None => self.dir.fs().open(&path, OpenMode::Write).describe("open", &path)?,
         };
-        state.dirty = false;
+        let Range { start, end } = state.appended;
+        state.appended.start = len.map_or(end, |len| len.clamp(start, end));
+        state.dirty = len.is_some();
+        let bytes = state.appended.start - start;
         drop(state);
-        self.dir.log_dir().fail_on_error(sync(handle.as_ref()).describe("sync", &path))
+        let dir = self.dir.log_dir();
+        let synced = dir.sync_step.measure(bytes, || match len {
+            Some(len) => handle.sync_prefix(len),
+            None => sync(handle.as_ref()),
+        });
+        dir.fail_on_error(synced.describe("sync", &path))
     }
 
     /// Closes the file if all its bytes are durable. Returns whether it is closed.

@@ -195,6 +195,11 @@ pub trait LogFile: Send + Sync + Debug {
     /// Final; see the module's promises.
     fn sync_data(&self) -> io::Result<()>;
 
+    /// Like [`sync_data`](Self::sync_data), for at least the first `len` bytes of a file that has only grown.
+    fn sync_prefix(&self, _len: u64) -> io::Result<()> {
+        self.sync_data()
+    }
+
     /// The operating system's file, if there is one, for sending its bytes to a socket without a copy.
     fn as_std_file(&self) -> Option<&std::fs::File> {
         None

@@ -16,6 +16,7 @@ pub use self::offsets::{
 use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
 use crate::disk::room::Room;
+use crate::disk::sync_step::SyncStep;
 use crate::error::{Describe as _, DirOffline, LogError, StorageError};
 
 /// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may
@@ -54,6 +55,9 @@ pub struct LogDir {
     pub(crate) new_strays: Mutex<Vec<PathBuf>>,
     /// The memory that the copies of its logs' recent appends take, in bytes.
     pub(crate) recent_memory: Arc<AtomicUsize>,
+    pub(crate) sync_step: SyncStep,
+    /// The sum of its logs' backlogs.
+    pub(crate) backlog: Arc<AtomicU64>,
     /// Keeps some space free of records, if set.
     room: Option<Room>,
 }
@@ -101,8 +105,15 @@ impl LogDir {
             fingerprints: Mutex::default(),
             recent_memory: Arc::default(),
             new_strays: Mutex::default(),
+            sync_step: SyncStep::default(),
+            backlog: Arc::default(),
             room,
         }
+    }
+
+    /// The sum of what [`Log::backlog_bytes`](crate::Log::backlog_bytes) has last returned for each log.
+    pub fn backlog_bytes(&self) -> u64 {
+        self.backlog.load(Ordering::Relaxed)
     }
 
     /// Makes the next append check the free space again, since it may have changed.

@@ -40,6 +40,9 @@ const LOG_STARTS_QUICK: Duration = Duration::from_millis(5);
 const LOG_STARTS_PAUSE_FACTOR: u32 = 8;
 const LOG_STARTS_PAUSE_MAX: Duration = Duration::from_secs(1);
 
+/// How many steps of backlogs run at a time: enough to keep the disk busy during each one's commit.
+const BACKLOG_THREADS_MAX: usize = 3;
+
 /// The threads that flush the logs of one directory.
 #[derive(Debug)]
 pub struct Flusher {
@@ -142,10 +145,14 @@ impl FlushQueue {
     /// second thread and could not use the journal: under steady load a log would never return to it.
     fn enqueue(&self, log: Arc<Log>) -> &Condvar {
         let is_small = log.flusher().journal_range().is_some();
+        let has_backlog = !is_small && log.backlog_bytes() > 0;
         let mut state = self.lock();
         if is_small && state.uses_journal {
             state.small_flushes.push(log);
             &self.0.wake_journal
+        } else if has_backlog {
+            state.backlogs.push_back(log);
+            &self.0.wake
         } else {
             state.flushes.push_back(log);
             &self.0.wake
@@ -246,6 +253,7 @@ impl FlushQueue {
             }
         }
         state.chore_pace.on_flush(now());
+        state.journal_turns += 1;
         state.uses_journal = !state.small_flushes.is_empty();
         state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
     }
@@ -286,6 +294,14 @@ impl FlushQueue {
         self.0.durations.counts()
     }
 
+    /// For the journal's queue and for the other one, if it is not empty: a number that changes when it advances.
+    /// This never blocks for long.
+    pub fn progress(&self) -> [Option<u64>; 2] {
+        let Some(state) = self.0.state.try_lock_for(SOON) else { return [Some(u64::MAX); 2] };
+        let has_work = !(state.flushes.is_empty() && state.backlogs.is_empty());
+        [(!state.small_flushes.is_empty()).then_some(state.journal_turns), has_work.then_some(state.turns)]
+    }
+
     fn run(&self) {
         while let Some((log, task)) = self.next() {
             // Clear the flag first: a request after this point needs another run, since this one may miss its
@@ -293,13 +309,21 @@ impl FlushQueue {
             // are woken.
             let dir = log.log_dir();
             let done = match task {
-                Task::Flush => {
+                Task::Flush | Task::FlushBacklog => {
                     log.flush.start_requested();
-                    self.measured(|| succeeds(dir, || log.flush()).is_some()).0
+                    let is_cut = self.measured(|| succeeds(dir, || log.flush_step())).0;
+                    if is_cut == Some(true) {
+                        self.request(&log);
+                    }
+                    is_cut.is_some()
                 }
                 Task::Checkpoint => {
                     log.flush.clear_chore_requested();
-                    succeeds(dir, || log.checkpoint()).is_some()
+                    match (log.backlog_bytes() > 0).then(|| self.0.long_checkpoint.try_lock()) {
+                        // The housekeeping asks again.
+                        Some(None) => true,
+                        _turn => succeeds(dir, || log.checkpoint()).is_some(),
+                    }
                 }
                 Task::Release => {
                     log.flush.clear_chore_requested();
@@ -313,13 +337,17 @@ impl FlushQueue {
             if !done {
                 log.wake_flush_waiters();
             }
-            if task == Task::Flush {
+            if task == Task::FlushBacklog {
+                self.lock().backlog_threads -= 1;
+            }
+            if matches!(task, Task::Flush | Task::FlushBacklog) {
                 self.finish(log, &self.0.wake);
             }
         }
     }
 
     fn measured<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
+        let _watched = klamm_os::Operation::begin();
         let begun = now();
         let done = work();
         let duration = now() - begun;
@@ -342,9 +370,10 @@ impl FlushQueue {
             if let Some((journal, frames)) = state.old_frames.take() {
                 MutexGuard::unlocked(&mut state, || succeeds(journal.dir(), || journal.reclaim(frames)));
             }
-            if let Some(log) = state.flushes.pop_front() {
+            if let Some(flush) = next_flush(&mut state) {
                 state.chore_pace.on_flush(now());
-                return Some((log, Task::Flush));
+                state.turns += 1;
+                return Some(flush);
             }
             if are_log_starts_due(&mut state) {
                 continue;
@@ -382,6 +411,18 @@ impl FlushQueue {
 #[expect(clippy::disallowed_methods, reason = "pauses of the threads, and a metric of the disk")]
 fn now() -> Instant {
     Instant::now()
+}
+
+/// A backlog gets one thread even while other flushes wait, so that neither kind starves.
+fn next_flush(state: &mut State<Log>) -> Option<(Arc<Log>, Task)> {
+    let threads_max = if state.flushes.is_empty() { BACKLOG_THREADS_MAX } else { 1 };
+    if state.backlog_threads < threads_max
+        && let Some(log) = state.backlogs.pop_front()
+    {
+        state.backlog_threads += 1;
+        return Some((log, Task::FlushBacklog));
+    }
+    state.flushes.pop_front().map(|log| (log, Task::Flush))
 }
 
 fn are_log_starts_due(state: &mut State<Log>) -> bool {

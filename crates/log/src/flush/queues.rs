@@ -22,6 +22,8 @@ pub(crate) struct Queues<L> {
     /// Wakes the thread that writes the journal.
     pub(super) wake_journal: Condvar,
     pub(super) durations: DurationHistogram,
+    /// Held during the checkpoint of a log with a backlog, which occupies its thread for long.
+    pub(super) long_checkpoint: Mutex<()>,
 }
 
 pub(super) struct State<L> {
@@ -30,6 +32,13 @@ pub(super) struct State<L> {
     /// Requested flushes that are small enough for the journal, the file through which many logs share one
     /// sync.
     pub(super) small_flushes: Vec<Arc<L>>,
+    /// Flushes of logs with a backlog. They take turns, one step each.
+    pub(super) backlogs: VecDeque<Arc<L>>,
+    /// How many threads work on a backlog.
+    pub(super) backlog_threads: usize,
+    /// How often the journal's thread, and any other thread, has taken flushes.
+    pub(super) journal_turns: u64,
+    pub(super) turns: u64,
     /// False without a journal, during its reset, and after its thread has ended.
     pub(super) uses_journal: bool,
     pub(super) journal_stopping: bool,
@@ -58,6 +67,8 @@ pub(super) struct State<L> {
 pub(crate) enum Task {
     /// The flushed end should move.
     Flush,
+    /// The same, for a log with a backlog.
+    FlushBacklog,
     /// The recovery point should move.
     Checkpoint,
     /// The log is idle and should close its files.
@@ -71,6 +82,10 @@ impl<L> Default for Queues<L> {
         let state = State {
             flushes: VecDeque::new(),
             small_flushes: Vec::new(),
+            backlogs: VecDeque::new(),
+            backlog_threads: 0,
+            journal_turns: 0,
+            turns: 0,
             uses_journal: false,
             journal_stopping: false,
             old_frames: None,
@@ -90,6 +105,7 @@ impl<L> Default for Queues<L> {
             pace: Condvar::new(),
             wake_journal: Condvar::new(),
             durations: DurationHistogram::default(),
+            long_checkpoint: Mutex::new(()),
         }
     }
 }

@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 use crate::damage::segment_list::StoredList;
 use crate::error::StorageError;
+use crate::flush::backlog::Counted;
 use crate::flush::journal::Journal;
 use crate::segment::Segment;
 
@@ -96,6 +97,7 @@ pub(crate) struct FlushState {
     request: AtomicU8,
     /// The batches that were appended since a requested flush last began.
     new_batches: AtomicU64,
+    pub(super) backlog: Mutex<Option<Counted>>,
     /// A deferred flush was requested and has not been passed on.
     soon: AtomicBool,
     /// A background task was requested and has not started.
@@ -126,6 +128,7 @@ impl FlushState {
             stored_epoch: AtomicI32::default(),
             request: AtomicU8::default(),
             new_batches: AtomicU64::default(),
+            backlog: Mutex::default(),
             soon: AtomicBool::default(),
             chore_requested: AtomicBool::default(),
             listener: Mutex::default(),

@@ -27,6 +27,7 @@ pub(crate) struct LogWriter<'a> {
     pub(crate) state: MutexGuard<'a, WriterState>,
     /// `None` for an [appender](crate::Log::appender).
     pub(crate) _changing: Option<MutexGuard<'a, ()>>,
+    pub(crate) _watched: klamm_os::Operation,
 }
 
 impl Deref for LogWriter<'_> {

@@ -1,6 +1,7 @@
 //! Regression tests of races between two threads, of full disks, and of single failed calls. Each one stops at the
 //! critical moment.
 
+mod backlog;
 mod bed;
 mod flushing;
 mod full_disk;

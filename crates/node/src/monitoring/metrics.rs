@@ -42,6 +42,7 @@ use self::samples::{Samples, as_gauge};
 pub use self::tool::ToolView;
 use crate::monitoring::admin_http::NodeView;
 use crate::monitoring::overload::Overload;
+use crate::watchdog::health::Health;
 
 /// The sources of a broker's metrics.
 #[derive(Clone)]
@@ -78,6 +79,7 @@ struct NodeState {
 pub(crate) struct Observed {
     parts: Arc<Mutex<NodeState>>,
     registry: Arc<Registry>,
+    health: Arc<Health>,
 }
 
 impl fmt::Debug for Observed {
@@ -88,7 +90,7 @@ impl fmt::Debug for Observed {
 
 impl Observed {
     /// A node that starts.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(health: Arc<Health>) -> Self {
         let parts = Arc::new(Mutex::new(NodeState::default()));
         let mut registry = Registry::with_prefix("klamm");
         let held = transactions::HeldPartitions::default();
@@ -97,7 +99,7 @@ impl Observed {
             start: StartTime::now(),
             held,
         }));
-        Self { parts, registry: Arc::new(registry) }
+        Self { parts, registry: Arc::new(registry), health }
     }
 
     fn change(&self, change: impl FnOnce(&mut NodeState)) {
@@ -145,6 +147,9 @@ impl NodeView for Observed {
     }
 
     fn liveness(&self) -> (bool, String) {
+        if let Some(work) = self.health.stuck_work().filter(|_| self.health.is_dead()) {
+            return (false, format!("stuck: {work}"));
+        }
         let parts = self.parts.lock();
         let failure = parts.controller.as_ref().and_then(|view| view.status.borrow().failure.clone());
         match failure {
@@ -154,6 +159,9 @@ impl NodeView for Observed {
     }
 
     fn readiness(&self) -> (bool, String) {
+        if let Some(work) = self.health.stuck_work() {
+            return (false, format!("stuck: {work}"));
+        }
         let mut parts = self.parts.lock();
         let mut lines = Vec::new();
         // Replicas are checked only until they first are in sync: a node that falls behind later stays ready.

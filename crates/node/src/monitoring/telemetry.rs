@@ -11,6 +11,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, Registry, fmt, reload};
 
+use super::log_writer::LogWriter;
 use crate::settings::node_config::LogFormat;
 
 /// The name of the default level.
@@ -173,7 +174,7 @@ impl Telemetry {
     pub fn start(format: LogFormat, levels: Levels) -> Self {
         let (filter, handle) = reload::Layer::new(levels.filter());
         // The library would report a closed standard error on standard error, which panics.
-        let lines = fmt::layer().with_writer(std::io::stderr).log_internal_errors(false);
+        let lines = fmt::layer().with_writer(|| LogWriter).log_internal_errors(false);
         let lines = match format {
             LogFormat::Text => lines.with_ansi(false).boxed(),
             LogFormat::Json => lines.json().flatten_event(true).boxed(),

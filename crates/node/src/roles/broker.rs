@@ -81,6 +81,7 @@ pub(crate) struct BrokerRole {
     pub(crate) validation: Arc<SchemaValidation>,
     pub(crate) overload: Overload,
     data: Handle,
+    liveness: Handle,
     bound: Option<BoundSockets>,
     served: Option<ServedListeners>,
     limits: LimitUpdater,
@@ -97,6 +98,10 @@ impl fmt::Debug for BrokerRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BrokerRole").field("broker", &self.broker).finish_non_exhaustive()
     }
+}
+
+fn registration_timeout(config: &NodeConfig) -> Option<Duration> {
+    (!config.roles.controller).then(|| derived::registration_timeout(&config.settings))
 }
 
 impl BrokerRole {
@@ -126,8 +131,8 @@ impl BrokerRole {
             liveness: runtimes.liveness.clone(),
         };
         let mut starting = StartingBroker::open(start.fs, options).await?;
-        let bound =
-            reserved.listen(derived.socket_server.listen_backlog, links.clone(), runtimes.liveness)?;
+        let backlog = derived.socket_server.listen_backlog;
+        let bound = reserved.listen(backlog, links.clone(), runtimes.liveness.clone())?;
         let coordinators =
             Coordinators::start(&mut starting, derived.coordinators.clone(), config.settings.clone());
         let broker = Arc::new(starting.start());
@@ -150,8 +155,6 @@ impl BrokerRole {
         })?;
         let first_users =
             FirstUser::read(config).map_err(|problem| NodeError::unfit("klamm.bootstrap.scram", problem))?;
-        let registration_timeout =
-            (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
         Ok(Self {
             limits: LimitUpdater::new(config, &broker, &socket_server),
             limits_task: None,
@@ -163,12 +166,13 @@ impl BrokerRole {
             validation,
             overload,
             data: runtimes.data,
+            liveness: runtimes.liveness,
             bound: Some(bound),
             served: None,
             security,
             renewal,
             first_users,
-            registration_timeout,
+            registration_timeout: registration_timeout(config),
             known_controllers,
         })
     }
@@ -225,10 +229,9 @@ impl BrokerRole {
             keep_fresh(&self.renewal, Renewal::refresh);
             self.limits_task = Some(self.limits.clone().start().await);
             let routes = self.coordinators.add_routes(self.broker.replica_routes());
-            // This runs on the control runtime, since a hung disk may block all threads of the data runtime.
-            tokio::spawn(disconnect_when_blocked(self.broker.is_blocked(), Arc::clone(&self.socket_server)));
+            let server = Arc::clone(&self.socket_server);
+            self.liveness.spawn(turn_clients_away(self.broker.isolation(), self.broker.is_blocked(), server));
             let _on_data = self.data.enter();
-            self.data.spawn(forward_isolation(self.broker.isolation(), Arc::clone(&self.socket_server)));
             self.served = Some(bound.serve(&self.socket_server, &self.security, routes, &self.data)?);
         }
         Ok(())
@@ -299,19 +302,25 @@ impl BrokerRole {
     }
 }
 
-/// Tells the socket server whether the broker is cut off from all others, until the broker ends.
-async fn forward_isolation(mut isolation: watch::Receiver<Isolation>, socket_server: Arc<SocketServer>) {
-    while isolation.changed().await.is_ok() {
-        socket_server.set_isolation(*isolation.borrow_and_update());
-    }
-}
-
-/// Closes all client connections whenever a hung disk blocks the threads that serve them, until the broker
-/// ends.
-async fn disconnect_when_blocked(mut is_blocked: watch::Receiver<bool>, socket_server: Arc<SocketServer>) {
-    while is_blocked.changed().await.is_ok() {
-        if *is_blocked.borrow_and_update() {
-            socket_server.abort_connections();
+/// Sends clients to other brokers while this one is cut off or blocked, since its metadata is then outdated. Runs until
+/// the broker ends.
+async fn turn_clients_away(
+    mut isolation: watch::Receiver<Isolation>,
+    mut blocked: watch::Receiver<bool>,
+    server: Arc<SocketServer>,
+) {
+    loop {
+        tokio::select! {
+            Ok(()) = isolation.changed() => {}
+            Ok(()) = blocked.changed() => {}
+            else => return,
+        }
+        let is_blocked = *blocked.borrow();
+        let isolation = *isolation.borrow();
+        server.set_isolation(if is_blocked { Isolation::Recent } else { isolation });
+        if is_blocked {
+            let server = Arc::clone(&server);
+            tokio::task::spawn_blocking(move || server.abort_connections());
         }
     }
 }
@@ -323,7 +332,7 @@ fn schema_validation(
 ) -> (Arc<BrokerSchemas>, Arc<SchemaValidation>) {
     let schemas =
         Arc::new(BrokerSchemas::new(config.clone(), derived.memory.share_len(MemoryShare::Schemas)));
-    let request_bytes = usize::try_from(derived.socket_server.shared_request_bytes()).unwrap_or(usize::MAX);
+    let request_bytes = usize::try_from(derived.socket_server.ordinary_request_bytes()).unwrap_or(usize::MAX);
     let validation = SchemaValidation::new(schemas.clone(), data.metrics().num_workers(), request_bytes);
     (schemas, Arc::new(validation))
 }

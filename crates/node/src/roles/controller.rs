@@ -140,6 +140,10 @@ impl ControllerRole {
         self.controller.status()
     }
 
+    pub(crate) fn supervision(&self) -> klamm_controller::ControllerSupervision {
+        self.controller.supervision()
+    }
+
     /// The metrics of the controller and of the cluster.
     pub(crate) fn metrics(&self) -> ControllerMetrics {
         self.controller.metrics()

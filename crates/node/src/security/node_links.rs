@@ -22,6 +22,7 @@ use crate::settings::error::ConfigError;
 use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::node_config::NodeConfig;
 use crate::settings::sources::LoadedSettings;
+use crate::watchdog::health::Health;
 use credentials::{Stores, is_only_controller};
 
 const SECRET_FILE: Key<Option<String>> = keys::KLAMM_NODE_SECRET_FILE;
@@ -63,6 +64,8 @@ enum ListenerLinks {
 /// The link settings of a node, shared by its roles.
 #[derive(Debug)]
 pub(crate) struct NodeLinks {
+    /// What this node responds to probes.
+    pub(crate) health: Arc<Health>,
     mode: Mode,
     secret: Option<LinkTls>,
     /// A listener that is missing here serves only links with the secret.
@@ -118,6 +121,7 @@ impl NodeLinks {
             })
         });
         let mut links = Self {
+            health: Arc::default(),
             mode,
             secret: secret.transpose()?,
             listeners: BTreeMap::new(),
@@ -204,6 +208,11 @@ impl NodeLinks {
     pub(crate) async fn accept(&self, socket: TcpStream, protocol: Protocol, listener: &str) -> Option<Link> {
         let peer = socket.peer_addr().ok()?;
         let accepted = match (protocol, &self.secret, self.listeners.get(listener)) {
+            (Protocol::Probe, ..) => {
+                // An error means that the caller has given up.
+                drop(klamm_rpc::answer_probe(socket, self.health.is_stalled()).await);
+                return None;
+            }
             (Protocol::NodeTls(LinkKind::ClusterSecret), Some(tls), _) => {
                 tls.accept(socket).await.map_err(|error| LinkError::from_handshake(error, LinkError::Secret))
             }

@@ -454,7 +454,31 @@ pub struct PingResponse {
     /// Only release 0.5.0 uses it: for how long its threads for clients or metadata have made no progress.
     #[prost(uint32, tag = "4")]
     pub stalled_ms: u32,
+    /// It has acknowledged records with `acks=1` since its start, so a successor must call HandOver.
+    #[prost(bool, tag = "5")]
+    pub needs_hand_over: bool,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HandOverRequest {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub from_broker: i32,
+    #[prost(message, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<ElectedPartition>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ElectedPartition {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The epoch in which the caller will lead.
+    #[prost(int32, tag = "3")]
+    pub leader_epoch: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandOverResponse {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LogCondition {

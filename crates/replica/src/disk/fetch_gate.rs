@@ -1,5 +1,5 @@
-//! Keeps a follower on a demoted disk out of the in-sync set, which it could only join by fetching. The gate
-//! is closed while the follower must stay out.
+//! Holds a follower's fetches while its disk has too large a backlog, or is demoted. That keeps it out of the in-sync
+//! set, which it could only join by fetching.
 
 use crate::effect::Effect;
 

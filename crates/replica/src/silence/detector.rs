@@ -6,7 +6,6 @@ use std::time::Duration;
 use klamm_types::{BrokerEpoch, BrokerId, ResponseTimes, Timestamp};
 
 use super::busyness::Busyness;
-use super::progress::{ProgressMonitor, ProgressSample};
 
 /// The time between two pings of a broker.
 const PING_INTERVAL_MS: i64 = 100;
@@ -26,7 +25,7 @@ const BUSY_HEDGE_MS: i64 = 500;
 const BUSY_SAMPLES: usize = 6;
 /// A tick that is later than this shows that this process was paused.
 const TICK_SLACK_MS: i64 = 50;
-/// An error that comes within this time was sent by the other host, so that host is not silent.
+/// An error that comes within this time was sent by the other host, or by a proxy in front of it.
 const PROMPT_ERROR_MS: i64 = 200;
 /// How long an isolation is [`Isolation::Recent`].
 const RECENT_ISOLATION_MS: i64 = 3_000;
@@ -49,8 +48,6 @@ pub struct PingResponse {
     /// The silence after which it may be reported, which is longer while it is busy; 0 if it must not be reported.
     pub silence_timeout_ms: u32,
     pub is_busy: bool,
-    /// For how long its other threads have made no progress.
-    pub stalled_ms: u32,
 }
 
 /// A broker in one registration.
@@ -85,6 +82,8 @@ struct Peer {
     timeout_ms: Option<i64>,
     last_ping: Option<Timestamp>,
     is_ping_pending: bool,
+    /// Whether a ping has failed since the last response.
+    has_failed: bool,
     /// When the oldest ping without a response was sent, moved by the pauses of this process.
     waiting_since: Option<Timestamp>,
     /// How far short pauses have moved `waiting_since`.
@@ -132,7 +131,6 @@ pub struct SilenceDetector {
     /// When an isolation last ended the lease.
     interrupted_at: Option<Timestamp>,
     busyness: Busyness,
-    progress: ProgressMonitor,
 }
 
 impl SilenceDetector {
@@ -146,7 +144,6 @@ impl SilenceDetector {
             renewed_at: None,
             interrupted_at: None,
             busyness: Busyness::default(),
-            progress: ProgressMonitor::new(timeout_ms),
         }
     }
 
@@ -251,30 +248,12 @@ impl SilenceDetector {
         PingResponse {
             silence_timeout_ms: u32::try_from(self.timeout_ms * factor(is_busy)).unwrap_or(u32::MAX),
             is_busy,
-            stalled_ms: u32::try_from(self.progress.stalled_ms()).unwrap_or(u32::MAX),
         }
     }
 
     /// A controller has renewed the lease in response to the heartbeat that was sent at `sent`.
     pub fn on_renewed(&mut self, sent: Timestamp) {
         self.renewed_at = Some(sent);
-    }
-
-    /// Calls `sample` if one is due. To be called before each tick.
-    pub fn maybe_sample_progress(&mut self, now: Timestamp, sample: impl FnOnce() -> ProgressSample) {
-        if self.progress.is_due(now) {
-            self.progress.on_sample(now, sample());
-        }
-    }
-
-    /// Whether this broker should be fenced because it makes no progress. At least half of its peers must do better,
-    /// since a fence does not help against a cause that they share.
-    pub fn is_hung(&self) -> bool {
-        let works = |peer: &&Peer| {
-            let PingResponse { stalled_ms, is_busy, .. } = peer.last_response;
-            peer.stage < Stage::Silent && self.progress.is_worse_than(stalled_ms, is_busy)
-        };
-        self.progress.is_hung() && self.peers.values().filter(works).count() * 2 >= self.peers.len().max(1)
     }
 
     /// A ping has got its response, which `took` this long.
@@ -311,11 +290,15 @@ impl SilenceDetector {
         (peer.times.hedge_interval().max(millis(for_busyness)), millis(peer.patience_ms(PING_TIMEOUT_MS)))
     }
 
-    /// A ping has failed. A dead process refuses connections at once, and is detected by that.
+    /// A ping has failed. Behind a proxy, errors are the only sign of a crash, so they count as silence. But prompt
+    /// errors from all peers do not: this broker's network works, and they may share one proxy.
     pub fn on_error(&mut self, id: PeerId, now: Timestamp) {
+        let responds = |peer: &Peer| !peer.has_failed && peer.stage == Stage::Responsive;
+        let hears_another = self.peers.iter().any(|(other, peer)| *other != id && responds(peer));
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_ping_pending = false;
-        if peer.last_ping.is_some_and(|sent| now.millis_since(sent) < PROMPT_ERROR_MS) {
+        peer.has_failed = true;
+        if !hears_another && peer.last_ping.is_some_and(|sent| now.millis_since(sent) < PROMPT_ERROR_MS) {
             (peer.waiting_since, peer.stage) = (None, Stage::Responsive);
         }
     }

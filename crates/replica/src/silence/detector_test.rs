@@ -91,15 +91,19 @@ fn a_broker_is_isolated_until_any_peer_responds() {
 }
 
 #[test]
-fn a_refused_connection_is_no_silence_but_a_timeout_is() {
-    let mut watch = Watch::new();
-    while watch.now.0 < 5_000 {
-        assert_eq!(watch.run_until(watch.now.0 + 1, &[THREE]), []);
-        watch.detector.on_error(TWO, watch.now);
-    }
-    assert_eq!(watch.run_until(5_300, &[THREE]), []);
-    watch.detector.on_error(TWO, watch.now);
-    assert_eq!(watch.run_until(6_000, &[THREE]).last(), Some(&(5_600, Action::Report(TWO))));
+fn errors_are_silence_only_while_another_peer_responds() {
+    let refused_until = |end, refusing: &[PeerId], responsive: &[PeerId]| {
+        let mut watch = Watch::new();
+        let mut seen = Vec::new();
+        while watch.now.0 < end {
+            seen.extend(watch.run_until(watch.now.0 + 1, responsive));
+            refusing.iter().for_each(|peer| watch.detector.on_error(*peer, watch.now));
+        }
+        seen
+    };
+    assert_eq!(refused_until(1_400, &[TWO], &[THREE]), []);
+    assert_eq!(refused_until(5_000, &[TWO], &[THREE]).last(), Some(&(1_600, Action::Report(TWO))));
+    assert_eq!(refused_until(5_000, &[TWO, THREE], &[]), []);
 }
 
 #[test]
@@ -180,24 +184,4 @@ fn a_busy_broker_announces_its_longer_timeout_before_it_relies_on_it() {
     assert_eq!([90, 90, 90].map(&mut tick), [(600, 600), (600, 600), (1_200, 600)]);
     assert_eq!([300, 300, 1_000].map(&mut tick), [(1_200, 600), (1_200, 1_200), (1_200, 1_200)]);
     assert_eq!([0; 120].map(&mut tick).last(), Some(&(600, 600)));
-}
-
-#[test]
-fn stalled_threads_are_hung_soon_only_if_they_do_no_work_and_the_peers_do_better() {
-    let hung_after = |cpu_micros, waits_for_disk, do_peers_stall| {
-        let Watch { mut detector, now } = Watch::new();
-        (200..60_000).step_by(200).find(|millis: &u32| {
-            let sample = ProgressSample { has_progressed: false, cpu_micros, waits_for_disk };
-            detector.maybe_sample_progress(now.plus_millis((*millis).into()), || sample);
-            let response = PingResponse { stalled_ms: if do_peers_stall { *millis } else { 0 }, ..calm(600) };
-            for peer in [TWO, THREE] {
-                detector.on_response(peer, response, Duration::ZERO);
-            }
-            detector.is_hung()
-        })
-    };
-    assert_eq!(hung_after(1_000, false, false), Some(1_800));
-    assert_eq!(hung_after(10_000, false, false), Some(30_000));
-    assert_eq!(hung_after(0, true, false), Some(30_000));
-    assert_eq!(hung_after(0, false, true), None);
 }

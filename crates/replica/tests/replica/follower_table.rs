@@ -136,13 +136,11 @@ fn it_fetches_during_the_flush_and_reports_each_flush() {
 }
 
 #[test]
-fn a_slow_disk_limits_how_far_it_fetches_ahead() {
+fn it_fetches_a_burst_without_waiting_for_its_disk() {
     let mut solo = Solo::following(LogPosition::empty());
-    for (id, offset) in (1..).zip(0..7) {
+    for (id, offset) in (1..).zip(0..50) {
         assert_eq!(copy_one(&mut solo, id, offset, Some(100)), [fetches(id + 1, 2, ahead(offset + 1, 0))]);
     }
-    assert_eq!(copy_one(&mut solo, 8, 7, Some(100)), []);
-    assert_eq!(solo.step(Event::Flushed(token(1))), [fetches(9, 2, ahead(8, 1))]);
 }
 
 #[test]

@@ -668,6 +668,34 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("klamm.replication.v1.Replication", "Ping"));
             self.inner.unary(req, path, codec).await
         }
+        /// Called by the elected successor of a live leader, before it leads. The leader stops acknowledging with `acks=1`,
+        /// and responds once the caller has fetched all that it has acknowledged.
+        pub async fn hand_over(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                ::klamm_pb::replication::v1::HandOverRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<::klamm_pb::replication::v1::HandOverResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/klamm.replication.v1.Replication/HandOver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("klamm.replication.v1.Replication", "HandOver"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The leader epochs that the broker knows. A leader without a session with the controller asks its followers.
         pub async fn list_leader_epochs(
             &mut self,
@@ -783,6 +811,15 @@ pub mod replication_server {
             request: tonic::Request<::klamm_pb::replication::v1::PingRequest>,
         ) -> std::result::Result<
             tonic::Response<::klamm_pb::replication::v1::PingResponse>,
+            tonic::Status,
+        >;
+        /// Called by the elected successor of a live leader, before it leads. The leader stops acknowledging with `acks=1`,
+        /// and responds once the caller has fetched all that it has acknowledged.
+        async fn hand_over(
+            &self,
+            request: tonic::Request<::klamm_pb::replication::v1::HandOverRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::klamm_pb::replication::v1::HandOverResponse>,
             tonic::Status,
         >;
         /// The leader epochs that the broker knows. A leader without a session with the controller asks its followers.
@@ -1192,6 +1229,54 @@ pub mod replication_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PingSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/klamm.replication.v1.Replication/HandOver" => {
+                    #[allow(non_camel_case_types)]
+                    struct HandOverSvc<T: Replication>(pub Arc<T>);
+                    impl<
+                        T: Replication,
+                    > tonic::server::UnaryService<
+                        ::klamm_pb::replication::v1::HandOverRequest,
+                    > for HandOverSvc<T> {
+                        type Response = ::klamm_pb::replication::v1::HandOverResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                ::klamm_pb::replication::v1::HandOverRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replication>::hand_over(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HandOverSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -8,6 +8,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use crate::LinkKind;
+use crate::probe::PROBE_PREFACE;
 
 /// The first bytes of every HTTP/2 connection (RFC 9113, 3.4).
 pub(super) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -19,6 +20,8 @@ pub enum Protocol {
     Http2,
     /// Calls of another node, with mutual TLS.
     NodeTls(LinkKind),
+    /// A [probe](crate::probe_node) by another node.
+    Probe,
     /// Everything else: requests of Kafka clients, or invalid bytes, which the Kafka server rejects.
     Kafka,
 }
@@ -40,7 +43,7 @@ pub enum FirstBytesError {
 /// Detects the protocol by the first bytes, which stay in the socket for the server. Waits up to `timeout` until
 /// there are enough.
 ///
-/// A Kafka request starts with its length, so one that starts like either preface would be 1.3 GB long.
+/// A Kafka request starts with its length, so one that starts like any preface would be 1.3 GB long.
 ///
 /// # Errors
 /// [`FirstBytesError`]; the caller should close the connection then.
@@ -99,16 +102,18 @@ fn peek(stream: &TcpStream) -> io::Result<Peeked> {
     let mut buffer = [0; PREFACE.len()];
     let (_, length) = rustix::net::recv(stream, &mut buffer, RecvFlags::PEEK)?;
     let seen = buffer.get(..length).unwrap_or(&buffer);
-    let kinds = [LinkKind::ClusterSecret, LinkKind::Listener];
-    if let Some(kind) = kinds.into_iter().find(|kind| seen.starts_with(kind.preface())) {
-        return Ok(Peeked::Is(Protocol::NodeTls(kind)));
-    }
-    Ok(match PREFACE.strip_prefix(seen) {
-        _ if seen.is_empty() => Peeked::Closed,
-        None if kinds.iter().any(|kind| kind.preface().starts_with(seen)) => Peeked::Undecided,
+    let tls = |kind: LinkKind| (&kind.preface()[..], Protocol::NodeTls(kind));
+    let prefaces = [
+        (&PREFACE[..], Protocol::Http2),
+        tls(LinkKind::ClusterSecret),
+        tls(LinkKind::Listener),
+        (&PROBE_PREFACE[..], Protocol::Probe),
+    ];
+    Ok(match prefaces.iter().find(|(preface, _)| seen.starts_with(preface)) {
+        Some((_, protocol)) => Peeked::Is(*protocol),
+        None if seen.is_empty() => Peeked::Closed,
+        None if prefaces.iter().any(|(preface, _)| preface.starts_with(seen)) => Peeked::Undecided,
         None => Peeked::Is(Protocol::Kafka),
-        Some([]) => Peeked::Is(Protocol::Http2),
-        Some(_) => Peeked::Undecided,
     })
 }
 

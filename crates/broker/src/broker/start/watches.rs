@@ -11,7 +11,7 @@ use crate::broker::BrokerOptions;
 use crate::controller::lifecycle::{BrokerLifecycle, ConfirmationTask};
 use crate::partition::SessionLease;
 use crate::peers::links::LinkMonitor;
-use crate::peers::silence::{Isolation, ProgressProbe, SilenceWatch};
+use crate::peers::silence::{Isolation, SilenceWatch};
 use crate::replication::service::ReplicaService;
 use crate::storage::disk_watch::DiskWatch;
 use crate::supervision::essential;
@@ -49,8 +49,6 @@ impl Links {
         tasks: &mut JoinSet<()>,
     ) -> watch::Receiver<Isolation> {
         let (isolation, receiver) = watch::channel(Isolation::None);
-        let disks = self.replicas.log_dirs().disks().to_vec();
-        let waits_for_disk = move || disks.iter().any(|disk| disk.may_have_calls());
         let watch = SilenceWatch {
             controller: self.controller.clone(),
             brokers: self.peers(options),
@@ -58,7 +56,6 @@ impl Links {
             lease: self.replicas.context.lease.clone(),
             lifecycle: lifecycle.clone(),
             isolation,
-            progress: ProgressProbe::new(vec![Handle::current(), options.control.clone()], waits_for_disk),
             own_response: service.ping_response(),
         };
         if let Some(timeout_ms) = options.silence_timeout_ms {

@@ -132,6 +132,10 @@ impl LogFile for TimedFile {
         self.calls.sync(|| self.inner.sync_data())
     }
 
+    fn sync_prefix(&self, len: u64) -> io::Result<()> {
+        self.calls.sync(|| self.inner.sync_prefix(len)).inspect(|()| self.calls.mark_backlog())
+    }
+
     fn as_std_file(&self) -> Option<&std::fs::File> {
         self.inner.as_std_file()
     }

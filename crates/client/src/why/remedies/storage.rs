@@ -19,6 +19,10 @@ pub(super) fn remedies(facts: &Facts, code: AlarmCode, alarms: &Alarms<'_>) -> V
             by_hand("compare `date -u` on the nodes' machines, and set each clock that is off, for example with NTP")
         }
         AlarmCode::DiskHung => by_hand(disks::UNBLOCK),
+        AlarmCode::NodeStuck => by_hand(&format!(
+            "if it does not recover by itself within a minute, keep the log for a bug report, and {}",
+            restart(alarms)
+        )),
         AlarmCode::DiskDemoted => disks::for_demoted(broker),
         AlarmCode::LogDamaged => for_damage(facts, alarms),
         AlarmCode::NoSoundCopy => for_no_sound_copy(alarms),

@@ -493,11 +493,15 @@ impl LogFile for MemoryFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.sync_prefix(u64::MAX)
+    }
+
+    fn sync_prefix(&self, len: u64) -> io::Result<()> {
         let mut state = self.fs.state();
         let called = state.faults.on_call(Operation::SyncData, &self.path);
         match called {
             Err(e) if !loses_pages(&e) => return Err(e),
-            _ => state.commit(Change::SyncData { file: self.id, failed: called.is_err() }),
+            _ => state.commit(Change::SyncData { file: self.id, len, failed: called.is_err() }),
         }
         called.map(|_| ())
     }

@@ -159,7 +159,7 @@ impl LogFile for RealFile {
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.0.read_at(buf, position)
+        klamm_os::Operation::read(|| self.0.read_at(buf, position))
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize> {
@@ -181,6 +181,10 @@ impl LogFile for RealFile {
 
     fn sync_data(&self) -> io::Result<()> {
         klamm_os::sync_data(&self.0)
+    }
+
+    fn sync_prefix(&self, len: u64) -> io::Result<()> {
+        klamm_os::sync_prefix(&self.0, len)
     }
 
     fn as_std_file(&self) -> Option<&File> {

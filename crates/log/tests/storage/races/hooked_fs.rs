@@ -218,4 +218,9 @@ impl LogFile for HookedFile {
         self.hooks.reach(Moment::Sync, &self.path);
         self.inner.sync_data()
     }
+
+    fn sync_prefix(&self, len: u64) -> io::Result<()> {
+        self.hooks.reach(Moment::Sync, &self.path);
+        self.inner.sync_prefix(len)
+    }
 }

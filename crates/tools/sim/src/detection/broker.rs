@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use klamm_control::{BrokerCondition, ControlConfig, Evidence, HeartbeatRequest};
 use klamm_metadata::MetadataImage;
-use klamm_replica::silence::{Action, PeerId, ProgressSample, SilenceDetector};
+use klamm_replica::silence::{Action, PeerId, SilenceDetector};
+use klamm_replica::watchdog::{Peers, Pending, SAMPLE_MS, Wait, Watchdog, Work};
 use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 
 use super::machines::{CONTROLLER, Fault, Machines, Message};
@@ -26,18 +27,21 @@ pub(super) struct Broker {
     hears_no_peer: bool,
     session_until: Timestamp,
     interrupted_at: Timestamp,
-    /// The CPU time of the other threads since the last sample.
-    cpu_micros: u64,
-    /// When these threads get to the task that shows their progress.
+    watchdog: Watchdog,
+    sampled_at: Timestamp,
+    is_stuck: bool,
+    /// How often the data threads have advanced, and when they next do.
+    steps: u64,
     queued_until: Timestamp,
 }
 
 impl Broker {
     pub(super) fn new(id: BrokerId, image: &MetadataImage) -> Self {
+        let timeout_ms = ControlConfig::default().silence_timeout_ms.expect("a default");
         Self {
             id,
             epoch: image.cluster.broker(id).expect("it is registered").epoch,
-            detector: SilenceDetector::new(ControlConfig::default().silence_timeout_ms.expect("a default")),
+            detector: SilenceDetector::new(timeout_ms),
             watched: Vec::new(),
             pings: BTreeMap::new(),
             reported_at: NEVER,
@@ -45,7 +49,10 @@ impl Broker {
             hears_no_peer: false,
             session_until: NEVER,
             interrupted_at: NEVER,
-            cpu_micros: 0,
+            watchdog: Watchdog::new(timeout_ms, 0),
+            sampled_at: NEVER,
+            steps: 0,
+            is_stuck: false,
             queued_until: NEVER,
         }
     }
@@ -57,7 +64,9 @@ impl Broker {
     /// Runs for a millisecond. The timer comes before the messages, which is the worse order after a pause.
     pub(super) fn step(&mut self, machines: &mut Machines, image: &MetadataImage) {
         let now = machines.now;
-        self.cpu_micros += if machines.is_overloaded(self.id) { 800 } else { 0 };
+        if now.millis_since(self.sampled_at) >= SAMPLE_MS.into() {
+            self.sample_progress(machines);
+        }
         if self.detector.next_tick().is_none_or(|at| at <= now) {
             self.tick(machines, image);
         }
@@ -75,7 +84,7 @@ impl Broker {
             }
         }
         let flags @ [want_fence, hears_no_peer, is_busy] =
-            [self.detector.is_hung(), self.hears_no_peer, self.detector.own_response().is_busy];
+            [self.is_stuck, self.hears_no_peer, self.detector.own_response().is_busy];
         let interval_ms = if hears_no_peer { 100 } else { 500 };
         if now.millis_since(self.last_heartbeat.0) >= interval_ms || flags != self.last_heartbeat.1 {
             self.last_heartbeat = (now, flags);
@@ -92,21 +101,23 @@ impl Broker {
         }
     }
 
+    fn sample_progress(&mut self, machines: &mut Machines) {
+        let now = machines.now;
+        self.sampled_at = now;
+        // The queues of an overloaded broker are seconds long.
+        let is_queued = machines.is_overloaded(self.id) && now < self.queued_until;
+        if !is_queued && !machines.has(self.id, Fault::Hung) {
+            self.queued_until = now.plus_millis(machines.draw(0, 4_000));
+            self.steps += 1;
+        }
+        let pending = Pending { work: Work::DataTasks, id: 0, steps: self.steps };
+        self.watchdog.on_sample(&[pending], |_| if is_queued { Wait::Cpu } else { Wait::Blocked });
+        self.is_stuck =
+            self.watchdog.verdict(Peers { working: self.watched.len(), stalled: 0 }).fences_broker;
+    }
+
     fn tick(&mut self, machines: &mut Machines, image: &MetadataImage) {
         let now = machines.now;
-        self.detector.maybe_sample_progress(now, || {
-            // The queues of an overloaded broker are seconds long.
-            let is_queued = machines.is_overloaded(self.id) && now < self.queued_until;
-            if !is_queued {
-                self.queued_until = now.plus_millis(machines.draw(0, 4_000));
-            }
-            let has_progressed = !is_queued && !machines.has(self.id, Fault::Hung);
-            ProgressSample {
-                has_progressed,
-                cpu_micros: std::mem::take(&mut self.cpu_micros),
-                waits_for_disk: false,
-            }
-        });
         self.pings.retain(|peer, sent| {
             let is_pending = since(now, *sent) < self.detector.ping_timeouts(*peer).1;
             if !is_pending {

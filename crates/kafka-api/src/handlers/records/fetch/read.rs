@@ -237,13 +237,21 @@ impl Search {
     /// The first look of a request, which is the one that may have to read the disk.
     ///
     /// # Errors
-    /// The permits of that disk, if none is free.
-    pub(super) fn look_first(&mut self, max_wait: Duration) -> Result<Found, Arc<Semaphore>> {
+    /// The semaphores to wait for, if that disk has no free permit.
+    pub(super) fn look_first(&mut self, max_wait: Duration) -> Result<Found, [Arc<Semaphore>; 2]> {
         let permits = self.selections.iter().zip(&self.targets).find_map(|((_, selection), target)| {
             target.found.as_ref().ok()?.0.read_permits(Offset(selection.fetch_offset))
         });
-        let _permit =
-            permits.map(|permits| Arc::clone(&permits).try_acquire_owned().or(Err(permits))).transpose()?;
+        let _permits = match &permits {
+            Some(both @ [of_partition, of_disk]) => Some(
+                of_partition
+                    .try_acquire()
+                    .ok()
+                    .zip(of_disk.try_acquire().ok())
+                    .ok_or_else(|| both.clone())?,
+            ),
+            None => None,
+        };
         Ok(self.look(max_wait, Duration::ZERO))
     }
 
@@ -251,12 +259,12 @@ impl Search {
     /// client does not read stops polling, and would keep the permit.
     pub(super) async fn look_in_turn(
         mut self,
-        permits: Arc<Semaphore>,
+        [of_partition, of_disk]: [Arc<Semaphore>; 2],
         max_wait: Duration,
     ) -> Option<(Self, Found)> {
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let _permit = permits.acquire().await;
+            let _permits = (of_partition.acquire().await, of_disk.acquire().await);
             let found = self.look(max_wait, max_wait);
             (self, found)
         });

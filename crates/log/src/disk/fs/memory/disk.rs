@@ -20,7 +20,7 @@ pub(super) type Names = BTreeMap<Arc<str>, InodeId>;
 pub(super) enum Change {
     Name(Arc<NameChange>),
     Data { file: InodeId, change: Arc<DataChange> },
-    SyncData { file: InodeId, failed: bool },
+    SyncData { file: InodeId, len: u64, failed: bool },
     SyncDir { dir: InodeId, failed: bool },
 }
 
@@ -198,9 +198,9 @@ impl Disk {
                     file.pending.push(PendingData { position, change: Arc::clone(change), doomed: false });
                 }
             }
-            Change::SyncData { file, failed } => {
+            Change::SyncData { file, len, failed } => {
                 if let Some(file) = self.file_mut(*file) {
-                    file.sync(*failed);
+                    file.sync(*len, *failed);
                 }
             }
             Change::SyncDir { dir, failed: true } => {
@@ -392,12 +392,16 @@ impl Node {
 }
 
 impl File {
-    fn sync(&mut self, failed: bool) {
+    fn sync(&mut self, len: u64, failed: bool) {
         if failed {
             self.pending.iter_mut().for_each(|pending| pending.doomed = true);
             return;
         }
-        for pending in self.pending.drain(..).filter(|pending| !pending.doomed) {
+        let is_beyond =
+            |change: &DataChange| matches!(change, DataChange::Write { position, .. } if *position >= len);
+        let count =
+            self.pending.iter().rposition(|pending| !is_beyond(&pending.change)).map_or(0, |last| last + 1);
+        for pending in self.pending.drain(..count).filter(|pending| !pending.doomed) {
             Arc::make_mut(&mut self.durable).change(&pending.change);
         }
     }

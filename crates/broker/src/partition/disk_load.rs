@@ -1,0 +1,65 @@
+//! Keeps producers, followers and consumers from asking more of a partition's disk than it can queue.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_replica::DiskBacklog;
+use klamm_types::Offset;
+use tokio::sync::Semaphore;
+
+use super::PartitionHandle;
+
+/// A consumer that is at most about this far behind does not queue behind those that replay a log.
+const NEAR_BYTES: u128 = 1 << 20;
+/// Of either kind. A partition whose reads hang must not take all permits of its disk.
+const READERS_MAX: usize = 3;
+
+impl PartitionHandle {
+    /// How long a producer's connection must pause after a request of this size, if the disk is too far behind.
+    pub fn producer_pause(&self, request_bytes: usize) -> Option<Duration> {
+        self.disk_backlog().producer_pause(request_bytes).filter(|_| self.log().backlog_bytes() > 0)
+    }
+
+    /// The semaphores whose permits a consumer needs, in this order, for a read at `offset`, if that may wait for the disk.
+    pub fn read_permits(&self, offset: Offset) -> Option<[Arc<Semaphore>; 2]> {
+        let log = self.log();
+        let start = log.local_start_offset();
+        let end = log.high_watermark();
+        if !(start..end).contains(&offset) || !log.is_checked_at(offset) {
+            return None;
+        }
+        let behind = u128::from(log.size_bytes()) * u128::from(offset.distance_to(end));
+        let is_near = behind <= NEAR_BYTES * u128::from(start.distance_to(end));
+        let disk = self.shared.disks.current();
+        let own = self.shared.reads.get_or_init(|| [(); 2].map(|()| Arc::new(Semaphore::new(READERS_MAX))));
+        Some(
+            [&own[usize::from(is_near)], if is_near { &disk.near_reads } else { &disk.far_reads }]
+                .map(Arc::clone),
+        )
+    }
+
+    /// Whether this follower must not fetch, because its disk is too far behind or is demoted.
+    pub(super) fn must_hold_fetch(&self) -> bool {
+        let role = self.role.load();
+        let is_in_sync = role.in_sync_replicas.contains(&self.context.node);
+        let health = self.shared.disks.current().health();
+        (!is_in_sync && health.should_stay_out(role.in_sync_replicas.len(), role.min_in_sync_replicas))
+            || (self.disk_backlog().holds_follower(is_in_sync) && self.flush_backlog())
+    }
+
+    /// Requests a flush if the log has a backlog, and returns whether it has.
+    pub(super) fn flush_backlog(&self) -> bool {
+        let has_backlog = self.log().backlog_bytes() > 0;
+        if has_backlog {
+            self.shared.flush_queue.request(self.log());
+        }
+        has_backlog
+    }
+
+    fn disk_backlog(&self) -> DiskBacklog {
+        DiskBacklog {
+            bytes: self.log().log_dir().backlog_bytes(),
+            limit: self.shared.disks.current().backlog_limit,
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Keeps the records that a live leader has acknowledged with `acks=1` when its leadership moves.
+//!
+//! The leader and its successor both delay the metadata with the election until the successor has fetched these records.
+//! To the replication protocol that is only late metadata, so safety does not depend on it. Brokers without `acks=1`
+//! producers skip this.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join_all};
+use klamm_metadata::{MetadataDelta, MetadataImage};
+use klamm_pb::replication::v1 as pb;
+use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
+use klamm_rpc::{Deadline, TrafficClass};
+use klamm_types::{BrokerId, LeaderEpoch};
+use tokio::time::{sleep, timeout};
+
+use crate::blocking::run_blocking;
+use crate::metadata::MetadataPublisher;
+use crate::partition::PartitionHandle;
+use crate::peers::BrokerPeers;
+use crate::replica_manager::ReplicaManager;
+
+/// All later metadata waits too, so the successor gets no longer to catch up.
+const TIMEOUT: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+/// A partition that this broker leads, and for which another leader is elected.
+pub(crate) struct Outgoing {
+    pub(crate) partition: PartitionHandle,
+    pub(crate) successor: BrokerId,
+    pub(crate) epoch: LeaderEpoch,
+}
+
+/// Waits until the successors have all records that were acknowledged with `acks=1`, and acknowledges no more.
+pub(crate) async fn drain(mut left: Vec<Outgoing>) {
+    let draining = async {
+        while !left.is_empty() {
+            // A partition may be locked by a write that waits for its disk.
+            let check = move || {
+                left.retain(|one| !one.partition.hand_over(one.successor, one.epoch));
+                left
+            };
+            left = run_blocking(check).await.unwrap_or_default();
+            if !left.is_empty() {
+                sleep(CHECK_INTERVAL).await;
+            }
+        }
+    };
+    if timeout(TIMEOUT, draining).await.is_err() {
+        tracing::info!("leadership moves before the new leader has fsynced all records with acks=1");
+    }
+}
+
+/// Must get each image before the replicas do.
+#[derive(Debug)]
+pub(crate) struct Handovers {
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) peers: BrokerPeers,
+}
+
+impl MetadataPublisher for Handovers {
+    fn publish<'a>(
+        &'a mut self,
+        delta: &'a Arc<MetadataDelta>,
+        image: &'a Arc<MetadataImage>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(self.wait(delta, image))
+    }
+}
+
+impl Handovers {
+    async fn wait(&self, delta: &MetadataDelta, image: &MetadataImage) {
+        let me = self.replicas.node_id();
+        let mut leaders = self.peers.links.needing_hand_over();
+        leaders.extend(self.replicas.needs_hand_over().then_some(me));
+        leaders.retain(|id| image.cluster.broker(*id).is_some_and(|broker| !broker.fenced));
+        if leaders.is_empty() {
+            return;
+        }
+        let changes = delta.local_changes(me);
+        let kept = changes.leaders.iter().chain(&changes.followers).map(|one| (one.topic, one.partition));
+        let mut outgoing = Vec::new();
+        let mut incoming: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (topic, index) in kept.chain(changes.deletes.iter().map(|one| (one.topic, one.partition))) {
+            let Some(new) = image.topics.partition(topic, index) else { continue };
+            let old = delta.base().topics.partition(topic, index).and_then(|old| old.leader);
+            match (old.filter(|id| leaders.contains(id) && old != new.leader), new.leader) {
+                (Some(leader), Some(successor)) if leader == me => {
+                    let partition = self.replicas.partition(topic, index);
+                    outgoing.extend(partition.map(|partition| Outgoing {
+                        partition,
+                        successor,
+                        epoch: new.leader_epoch,
+                    }));
+                }
+                (Some(leader), Some(successor)) if successor == me => {
+                    incoming.entry(leader).or_default().push(pb::ElectedPartition {
+                        topic_id: Bytes::copy_from_slice(&topic.0),
+                        partition: index.0,
+                        leader_epoch: new.leader_epoch.0,
+                    });
+                }
+                _ => {}
+            }
+        }
+        let calls = incoming.into_iter().map(|(leader, partitions)| self.call(leader, partitions));
+        tokio::join!(drain(outgoing), join_all(calls));
+    }
+
+    /// After an error, the successor leads with the records that it has.
+    async fn call(
+        &self,
+        leader: BrokerId,
+        partitions: Vec<pb::ElectedPartition>,
+    ) -> Option<pb::HandOverResponse> {
+        let BrokerPeers { identity, channels, .. } = &self.peers;
+        let channel = channels.channel(&self.peers.address(leader)?, TrafficClass::Control).ok()?;
+        let cluster_id = identity.cluster_id().to_owned();
+        let request = pb::HandOverRequest { cluster_id, from_broker: identity.node_id().0, partitions };
+        Deadline::after(TIMEOUT).run(ReplicationClient::new(channel).hand_over(request)).await.ok()
+    }
+}

@@ -1,0 +1,80 @@
+//! Flushes of a log whose appends are far ahead of its disk.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, Operation};
+use klamm_log::{Flusher, Log, LogConfig};
+use klamm_types::Offset;
+
+use super::bed::{Disk, NOW, append, eventually, large_batch};
+use super::hooked_fs::Moment;
+
+/// Appends 24 MB, which is a backlog on any disk.
+fn burst(log: &Log) {
+    for _ in 0..80 {
+        append(log, large_batch(300_000)).unwrap();
+    }
+}
+
+#[test]
+fn each_step_of_a_backlog_survives_a_power_cut() {
+    for segment_bytes in [700_000, 5_000_000, 1 << 30] {
+        let disk = Disk::new(LogConfig { segment_bytes, ..LogConfig::default() });
+        let (log, _) = disk.open();
+        burst(&log);
+        let mut ends = vec![Offset::ZERO];
+        while log.flush_step().unwrap() {
+            let end = log.flushed_end_offset();
+            assert!(Some(&end) > ends.last() && end < Offset(80), "{end} after {ends:?}");
+            ends.push(end);
+            for plan in [CrashPlan::nothing_pending(), CrashPlan::masked(0x5a5a_5a5a_5a5a_5a5a)] {
+                let (recovered, _) = disk.cut(&plan).open();
+                assert!(recovered.log_end_offset() >= end, "segments of {segment_bytes}: {ends:?}");
+                assert_eq!(recovered.damage(), []);
+            }
+        }
+        assert!(ends.len() > 3, "segments of {segment_bytes}: {ends:?}");
+        assert_eq!(disk.cut(&CrashPlan::nothing_pending()).open().0.log_end_offset(), Offset(80));
+        assert_eq!(log.log_dir().backlog_bytes(), 0);
+    }
+}
+
+#[test]
+fn a_checkpoint_covers_the_earlier_appends_and_does_not_chase_later_ones() {
+    let disk = Disk::new(LogConfig::default());
+    let (log, _) = disk.open();
+    burst(&log);
+    let appending = Arc::clone(&log);
+    disk.hooks.within(Moment::Sync, ".log", move || burst(&appending));
+    assert_eq!(log.checkpoint().unwrap(), Offset(80));
+    assert!(log.flushed_end_offset() < Offset(160));
+    assert_eq!(disk.cut(&CrashPlan::nothing_pending()).open().0.log_end_offset(), log.flushed_end_offset());
+}
+
+#[test]
+fn one_request_flushes_a_whole_backlog_also_after_a_truncation() {
+    let disk = Disk::new(LogConfig { segment_bytes: 5_000_000, ..LogConfig::default() });
+    let (log, _) = disk.open();
+    burst(&log);
+    assert!(log.flush_step().unwrap() && log.log_dir().backlog_bytes() > 0);
+    log.truncate_to(Offset(40), NOW).unwrap();
+    burst(&log);
+    let flusher = Flusher::start("flush", 2, None).unwrap();
+    flusher.queue().request(&log);
+    assert!(log.wait_flushed(Offset(120), Duration::from_secs(60)));
+    eventually(|| log.log_dir().backlog_bytes() == 0);
+    assert_eq!(disk.cut(&CrashPlan::nothing_pending()).open().0.log_end_offset(), Offset(120));
+}
+
+#[test]
+fn a_failed_step_is_final() {
+    let disk = Disk::new(LogConfig::default());
+    let (log, _) = disk.open();
+    burst(&log);
+    disk.fs.add_fault(FaultRule::always(Operation::SyncData, FaultKind::Io).on_paths_with(".log"));
+    assert!(log.flush_step().is_err());
+    disk.fs.clear_faults();
+    assert!(log.flush().is_err());
+    assert_eq!(log.flushed_end_offset(), Offset::ZERO);
+}
