@@ -17,9 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::load::{Load, PerfError, Target, join};
 use crate::report::{Meter, RunRow};
-
-/// The pause of a reader after an error.
-const PAUSE: Duration = Duration::from_millis(10);
+use crate::retry::{PAUSE, following_leader};
 
 /// The records to read.
 #[derive(Debug, clap::Args)]
@@ -96,7 +94,7 @@ impl Reader {
     async fn read(mut self) -> Result<(), PerfError> {
         while self.next < self.end && self.left > 0 {
             let start = Instant::now();
-            match self.fetch().await {
+            match following_leader(&self.cluster, &self.at, || self.fetch()).await {
                 Ok(bytes) => {
                     let records = self.count(&bytes)?;
                     self.left = self.left.saturating_sub(records);

@@ -17,6 +17,7 @@ mod load;
 mod pace;
 mod produce;
 mod report;
+mod retry;
 mod sender;
 
 pub use consume::ConsumeLoad;

@@ -1,7 +1,6 @@
 //! Sends the batches of a load, one request each, and counts the results.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use klamm_client::{ApiError, ClientError, Cluster};
 use klamm_protocol::messages::ProduceRequest;
@@ -14,9 +13,7 @@ use crate::batch::Encoded;
 use crate::load::PerfError;
 use crate::pace::Due;
 use crate::report::Meter;
-
-/// The pause of a sender after an error.
-const PAUSE: Duration = Duration::from_millis(10);
+use crate::retry::{PAUSE, following_leader};
 
 /// Parses the value of `--acks`.
 pub(crate) fn acks(text: &str) -> Result<i16, &'static str> {
@@ -39,7 +36,7 @@ pub(crate) struct Sender {
 impl Sender {
     /// Sends one batch and records the result. Fails only on a permanent error.
     pub(crate) async fn send(&self, due: Due, batch: &Encoded) -> Result<(), PerfError> {
-        match self.try_send(batch).await {
+        match following_leader(&self.cluster, &self.at, || self.try_send(batch)).await {
             Ok(()) => {
                 let latency = (self.acks != 0).then(|| Instant::now() - due.at);
                 self.meter.done(batch.records, batch.bytes.len() as u64, latency);
