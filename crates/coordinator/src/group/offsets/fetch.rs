@@ -28,6 +28,8 @@ impl GroupShard {
     ) -> OffsetFetchResponseGroup {
         let group = self.group(&fetch.group_id);
         let allowed = match group.map(|group| &group.membership) {
+            // A member may not know yet that an undelete has fenced it, and Java's `poll` would throw the error.
+            _ if self.rejoins.contains_key(fetch.group_id.as_str()) => Ok(()),
             Some(Membership::Consumer(group)) => {
                 group.check_fetch(fetch.member_id.as_deref(), fetch.member_epoch)
             }
