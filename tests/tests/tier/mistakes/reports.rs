@@ -50,7 +50,7 @@ impl Reports {
                 role.acknowledged.insert(value.to_owned(), partition.to_owned());
             }
             "processed" | "committed" if role.committed.contains(detail) => {
-                _ = role.repeated.insert(detail.to_owned())
+                _ = role.repeated.insert(detail.to_owned());
             }
             "processed" => _ = role.processed.insert(detail.to_owned()),
             "committed" => _ = role.committed.insert(detail.to_owned()),

@@ -76,7 +76,7 @@ fn add(commits: &mut Commits, topic: &TopicName, record: &ConsumedRecord) {
         None => known.clear(),
         Some(value) if known.last().is_some_and(|last| last.offset.0 == value.offset) => {}
         Some(value) => {
-            known.push(Commit { offset: Offset(value.offset), time: Timestamp(value.commit_timestamp) })
+            known.push(Commit { offset: Offset(value.offset), time: Timestamp(value.commit_timestamp) });
         }
     }
 }
