@@ -16,6 +16,7 @@ use super::report::{Fault, Report, Span};
 use super::rig::{Prepared, Rig};
 use super::schedule::{Counts, Kind};
 use super::server::Server;
+use super::unreplicated::Unreplicated;
 
 /// Controllers fence at most a minority of the brokers per second because of closed connections, which is one here.
 /// If two died within that time, the second would be detected a second later.
@@ -56,6 +57,7 @@ struct Campaign {
     chance: SplitMix64,
     report: Report,
     last_strike: Instant,
+    unreplicated: Option<Unreplicated>,
 }
 
 /// Runs the plan. Fails if an acknowledged record is not at its offset exactly once and in order, or if the replicas
@@ -74,13 +76,21 @@ pub(crate) async fn run(server: Server, tools: &Tools, plan: Plan) -> (Server, F
     if plan.has_accounts {
         accounts = Some(Accounts::create(rig.server.client(), chance.next_u64()).await);
     }
-    let mut campaign = Campaign { rig, producers, chance, report, last_strike: Instant::now() };
+    let mut unreplicated = None;
+    // The other plans measure failovers, which more load would distort.
+    if plan.counts.has_any(&[Kind::ProxyRestart, Kind::SlowReads, Kind::StuckControl, Kind::StuckFlush]) {
+        unreplicated = Some(Unreplicated::start(&rig.server).await);
+    }
+    let mut campaign = Campaign { rig, producers, chance, report, unreplicated, last_strike: Instant::now() };
     let round = async |number, kind| match &mut accounts {
         Some(accounts) => campaign.fault_with_accounts(number, kind, accounts).await,
         None => campaign.fault(number, kind).await,
     };
     rounds::run(&faults, round).await;
-    let Campaign { mut rig, producers, report, .. } = campaign;
+    let Campaign { mut rig, producers, report, unreplicated, .. } = campaign;
+    if let Some(unreplicated) = unreplicated {
+        unreplicated.verify(&rig.server).await;
+    }
     let final_check = run_final_check(&mut rig, producers).await;
     println!("{report}");
     if let Some(accounts) = accounts {
@@ -110,12 +120,13 @@ impl Campaign {
         sleep_until(self.last_strike + BRAKE).await;
         sleep(self.chance.duration_below(MOMENT_MAX)).await;
 
+        let failovers = kind.is_harmless().then(|| self.rig.failovers());
         let at = now();
         self.last_strike = Instant::now();
         self.rig.strike(kind, victim).await;
-        // Neither of them costs a node its leaderships.
-        if matches!(kind, Kind::Calm | Kind::Pair) {
+        if let Some(before) = failovers {
             sleep(CALM).await;
+            assert_eq!(self.rig.failovers(), before, "{kind} has caused a failover");
         } else {
             self.rig.wait_replaced(victim, kind != Kind::Term).await;
         }
@@ -136,6 +147,9 @@ impl Campaign {
         if kind == Kind::Pause {
             self.producers.acknowledge(STEP).await;
             until = now();
+        }
+        if let Some(unreplicated) = self.unreplicated.as_mut().filter(|_| !kind.keeps_unreplicated()) {
+            unreplicated.excuse(self.last_strike);
         }
         self.rig.server.wait_ready().await;
         self.rig.arrange(&self.rig.unsettled()).await;

@@ -21,12 +21,14 @@ mod kubernetes;
 mod own_client;
 mod power;
 mod producers;
+mod replay;
 mod replicas;
 mod report;
 mod restless;
 mod rig;
 mod schedule;
 mod server;
+mod unreplicated;
 mod verification;
 
 use std::env;
@@ -111,6 +113,18 @@ async fn clients_leave_a_leader_whose_disk_is_frozen() {
     run_on_klamm(&tools, plan(Counts::of(&[(Kind::Freeze, 2), (Kind::Leader, 1), (Kind::Pause, 1)]))).await;
 }
 
+#[ignore = "takes four minutes"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stuck_nodes_are_replaced_and_working_ones_are_not() {
+    let test = "stuck_nodes_are_replaced_and_working_ones_are_not";
+    let Some(()) = skip::unless(test, klamm_tests::disk::available()) else { return };
+    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
+    let stuck =
+        [Kind::StuckLiveness, Kind::StuckControl, Kind::StuckData, Kind::StuckFlush].map(|kind| (kind, 1));
+    let others = [(Kind::ProxyRestart, 4), (Kind::SlowReads, 1), (Kind::Term, 2), (Kind::Leader, 1)];
+    run_on_klamm(&tools, plan(Counts::of(&[stuck, others].concat()))).await;
+}
+
 /// Each node comes back from its first fault with the build under test, so that both builds lead and follow each other.
 #[ignore = "needs a released build in KLAMM_OLD_BIN"]
 #[expect(clippy::disallowed_methods, reason = "a long run that is started by hand has parameters")]
@@ -140,8 +154,11 @@ async fn all_leaders_serve_the_same_after_every_kind_of_fault() {
 /// Proxies and disks are used only if a fault needs them, since they change the measured times.
 async fn run_on_klamm(tools: &Tools, plan: Plan) {
     let mut spec = rig::three();
-    if plan.counts.has_any(&[Kind::Mute, Kind::Deaf, Kind::Pair]) {
+    if plan.counts.has_any(&[Kind::Mute, Kind::Deaf, Kind::Pair, Kind::ProxyRestart]) {
         spec = spec.with_network();
+    }
+    if plan.counts.has_any(&[Kind::SlowReads]) {
+        spec = spec.on_disks();
     }
     if plan.counts.has_any(&[Kind::HungSyncs, Kind::SlowSyncs]) {
         spec = spec.on_stacked_disks();

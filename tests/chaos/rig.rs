@@ -11,7 +11,7 @@ use klamm_protocol::messages::{MetadataRequest, MetadataResponse};
 use klamm_tests::cluster::{ClusterSpec, wait_for};
 use klamm_tests::disk::Frozen;
 use klamm_tests::node_process::binary;
-use klamm_tests::setup;
+use klamm_tests::{setup, stalls};
 use klamm_types::{BrokerId, SplitMix64};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep_until};
@@ -29,6 +29,9 @@ const SETTLING: Duration = Duration::from_secs(10);
 
 /// How often the syncs of a slow disk get through. It is below the hang timeout of the campaigns.
 const SLOW_SYNC_PERIOD: Duration = Duration::from_millis(500);
+
+/// Half of the silence timeout.
+const PROXY_DOWNTIME: Duration = Duration::from_millis(300);
 
 /// Three nodes that replicate everything three times.
 pub(crate) fn three() -> ClusterSpec {
@@ -135,25 +138,10 @@ impl Rig {
             let active = self.server.active_controller().await;
             let mut idle = self.unsettled();
             let may_be_victim = |id: &u16| match kind {
-                Kind::LeaderAndController => *id == active && !idle.contains(id),
+                Kind::LeaderAndController | Kind::StuckControl => *id == active && !idle.contains(id),
                 Kind::Leader | Kind::Pair => *id != active && !idle.contains(id),
                 Kind::Follower => *id != active,
-                Kind::Calm
-                | Kind::Term
-                | Kind::Pause
-                | Kind::LongPause
-                | Kind::Mute
-                | Kind::Deaf
-                | Kind::Damage
-                | Kind::Flip
-                | Kind::Freeze
-                | Kind::HungSyncs
-                | Kind::SlowSyncs
-                | Kind::PowerCut
-                | Kind::Absence
-                | Kind::RestoredQuorum
-                | Kind::LostQuorum
-                | Kind::Wipe => !idle.contains(id),
+                _ => !idle.contains(id),
             };
             let victims: Vec<u16> = ids.iter().copied().filter(may_be_victim).collect();
             if victims.is_empty() || ids.len() < idle.len() + 2 {
@@ -208,6 +196,12 @@ impl Rig {
             | Kind::Absence
             | Kind::RestoredQuorum
             | Kind::LostQuorum => self.server.kill(victim),
+            Kind::StuckLiveness | Kind::StuckControl | Kind::StuckData | Kind::StuckFlush => {
+                let pid = self.server.klamm().node(victim).pid().unwrap();
+                self.frozen = Some(stalls::stop_threads(pid, &kind.stuck_threads().unwrap()).unwrap());
+            }
+            Kind::ProxyRestart => self.server.klamm().network().restart_proxies(PROXY_DOWNTIME).await,
+            Kind::SlowReads => super::replay::from_slow_disk(self.server.klamm(), victim).await,
             Kind::PowerCut => self.server.klamm().cut_power(&[victim]).unwrap(),
             Kind::HungSyncs | Kind::SlowSyncs => {
                 let period = (kind == Kind::SlowSyncs).then_some(SLOW_SYNC_PERIOD);
@@ -235,7 +229,13 @@ impl Rig {
     /// Brings the victim back.
     pub(crate) async fn restore(&mut self, kind: Kind, victim: u16, chance: &mut SplitMix64) {
         match kind {
-            Kind::Calm => {}
+            Kind::Calm | Kind::ProxyRestart | Kind::SlowReads => {}
+            Kind::StuckLiveness | Kind::StuckControl | Kind::StuckData | Kind::StuckFlush => {
+                let end = self.server.klamm().node(victim).ended(PATIENCE).await.unwrap_err().to_string();
+                assert!(end.contains("this node is still stuck"), "{end}");
+                self.frozen = None;
+                self.server.restart(victim);
+            }
             Kind::Pause | Kind::LongPause => self.server.klamm().node(victim).resume().unwrap(),
             Kind::Mute | Kind::Deaf | Kind::Pair => self.server.klamm().network().heal(),
             Kind::Leader | Kind::Follower | Kind::LeaderAndController | Kind::Term | Kind::Absence => {
@@ -266,9 +266,19 @@ impl Rig {
             }
         }
         // Clients keep their connections to a node that is paused briefly.
-        if !matches!(kind, Kind::Calm | Kind::Pause | Kind::Pair) {
+        if !kind.is_harmless() && kind != Kind::Pause {
             self.settled.insert(victim, Instant::now() + SETTLING);
         }
+    }
+
+    /// How often the nodes have logged a fence or a new active controller.
+    pub(crate) fn failovers(&mut self) -> usize {
+        let Server::Klamm(cluster) = &mut self.server else { return 0 };
+        let logs: String = cluster.ids().map(|id| cluster.node(id).log_end(usize::MAX)).collect();
+        ["broker fenced", "is fenced until", "became the active controller"]
+            .iter()
+            .map(|line| logs.matches(line).count())
+            .sum()
     }
 
     fn others(&self, victim: u16) -> Vec<u16> {

@@ -51,10 +51,19 @@ pub(crate) enum Kind {
     RestoredQuorum,
     /// The same, but all metadata logs are lost. A new quorum is created from the outdated image of the first broker.
     LostQuorum,
+    /// One thread pool of a node that leads is stopped, until the node exits by itself.
+    StuckLiveness,
+    StuckControl,
+    StuckData,
+    StuckFlush,
+    /// The proxies between the nodes restart, which takes 0.3 s.
+    ProxyRestart,
+    /// Many consumers replay a topic from a node whose disk reads slowly.
+    SlowReads,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 26] = [
         Self::Calm,
         Self::Leader,
         Self::Follower,
@@ -75,7 +84,29 @@ impl Kind {
         Self::Absence,
         Self::RestoredQuorum,
         Self::LostQuorum,
+        Self::StuckLiveness,
+        Self::StuckControl,
+        Self::StuckData,
+        Self::StuckFlush,
+        Self::ProxyRestart,
+        Self::SlowReads,
     ];
+
+    /// The name of the threads that it stops, if any.
+    pub(crate) fn stuck_threads(self) -> Option<String> {
+        self.name().strip_prefix("stuck-").map(|pool| format!("klamm-{pool}"))
+    }
+
+    /// Whether the victim keeps its leaderships.
+    pub(crate) fn is_harmless(self) -> bool {
+        matches!(self, Self::Calm | Self::Pair | Self::ProxyRestart | Self::SlowReads)
+    }
+
+    /// Whether the victim neither dies as a leader nor is cut off from its followers, so that `acks=1` loses nothing.
+    pub(crate) fn keeps_unreplicated(self) -> bool {
+        (self.is_harmless() && self != Self::Pair)
+            || matches!(self, Self::Term | Self::StuckControl | Self::StuckFlush | Self::SlowSyncs)
+    }
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -99,6 +130,12 @@ impl Kind {
             Self::Absence => "absence",
             Self::RestoredQuorum => "restored-quorum",
             Self::LostQuorum => "lost-quorum",
+            Self::StuckLiveness => "stuck-liveness",
+            Self::StuckControl => "stuck-control",
+            Self::StuckData => "stuck-data",
+            Self::StuckFlush => "stuck-flush",
+            Self::ProxyRestart => "proxy-restart",
+            Self::SlowReads => "slow-reads",
         }
     }
 }

@@ -4,3 +4,4 @@ pub mod disk;
 pub mod hosts;
 pub mod network;
 pub mod rounds;
+pub mod stalls;

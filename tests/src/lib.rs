@@ -40,5 +40,5 @@ pub use clients::{
     crowd, elections, group_load, http, light_group, quiet, setup, share_member, streams_requests,
     transactional, workload,
 };
-pub use faults::{disk, hosts, network, rounds};
+pub use faults::{disk, hosts, network, rounds, stalls};
 pub use nodes::{cluster, kafka, node_process, ports, process, single_node};

@@ -1,6 +1,9 @@
 """Disks that fail, fill up or hang."""
 
 import shutil
+import subprocess
+import sys
+from pathlib import Path
 
 from harness import Cluster, scenario
 from harness.faults import Disk
@@ -111,3 +114,20 @@ def a_demoted_disk_is_replaced(cluster: Cluster) -> None:
     node = cluster.nodes[3]
     acts = {"stop node 3": node.stop, "mount an empty disk": lambda: shutil.rmtree(disk.at / "data"), "start node 3": node.start}
     demoted.follow(acts, when="again and again")
+
+
+@scenario("node-stuck")
+def a_node_whose_flushes_are_stuck_is_restarted(cluster: Cluster) -> None:
+    cluster.start(1)
+    cluster.create("orders")
+    cluster.write("orders")
+    node = cluster.nodes[1]
+    assert node.process
+    script = Path(__file__).parents[2] / "src/faults/stop_threads.py"
+    words = [sys.executable, str(script), str(node.process.pid), "klamm-flush"]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as stopper:
+        assert stopper.stdout
+        assert stopper.stdout.readline()
+        cluster.spawn("topic produce orders --value waits")
+        finding = cluster.expect("node-stuck")
+    finding.follow({"restart node 1": node.restart})

@@ -302,7 +302,8 @@ pub async fn read_logs(
     Ok(logs)
 }
 
-pub(super) fn number_of(record: &ConsumedRecord) -> u64 {
+/// The number that its writer gave a record.
+pub fn number_of(record: &ConsumedRecord) -> u64 {
     let value = record.value.as_deref().unwrap_or_default();
     // Not a number of ours: more than was ever sent.
     match value.split_first_chunk() {

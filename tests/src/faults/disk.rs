@@ -14,7 +14,7 @@ use std::time::Duration;
 use crate::error::HarnessError;
 use crate::tools::{self, ToolError, python3, run_to_end};
 
-pub use freeze::Frozen;
+pub use super::stalls::Frozen;
 
 /// How large a disk is, in bytes. Its file takes only as much as was written.
 const SIZE: u64 = 1 << 30;

@@ -27,24 +27,32 @@ type Pid = watch::Receiver<Option<u32>>;
 pub struct Network {
     cuts: watch::Sender<BTreeSet<Direction>>,
     pids: Arc<Mutex<BTreeMap<u16, Pid>>>,
+    is_down: watch::Sender<bool>,
     proxies: JoinSet<()>,
 }
 
 impl Network {
     /// Adds a node. While its process runs, connections to the first port of each pair are forwarded to the second.
-    /// Otherwise they are refused, since that is how the other nodes detect its death.
+    /// Otherwise they are refused.
     pub(crate) fn add_node(&mut self, node: u16, pid: &Pid, ports: [(u16, u16); 2]) {
         self.pids.lock().insert(node, pid.clone());
         for (outer, inner) in ports {
             let proxy =
                 Proxy { node, outer, inner, cuts: self.cuts.subscribe(), pids: Arc::clone(&self.pids) };
-            self.proxies.spawn(proxy.run(pid.clone()));
+            self.proxies.spawn(proxy.run(pid.clone(), self.is_down.subscribe()));
         }
     }
 
     /// From now on nothing that `from` sends arrives at `to`.
     pub fn cut(&self, from: u16, to: u16) {
         self.cuts.send_modify(|cuts| _ = cuts.insert((from, to)));
+    }
+
+    /// All proxies close their connections, and refuse new ones for this long.
+    pub async fn restart_proxies(&self, downtime: std::time::Duration) {
+        self.is_down.send_replace(true);
+        tokio::time::sleep(downtime).await;
+        self.is_down.send_replace(false);
     }
 
     /// Ends all cuts.
@@ -63,13 +71,14 @@ struct Proxy {
 }
 
 impl Proxy {
-    async fn run(self, mut pid: Pid) {
+    async fn run(self, mut pid: Pid, mut is_down: watch::Receiver<bool>) {
         let mut connections = JoinSet::new();
-        while pid.wait_for(Option::is_some).await.is_ok() {
+        while is_down.wait_for(|down| !down).await.is_ok() && pid.wait_for(Option::is_some).await.is_ok() {
             let listener = TcpListener::bind(("127.0.0.1", self.outer)).await.expect("the port is reserved");
             let ended = async { pid.wait_for(Option::is_none).await.is_ok() };
             tokio::select! {
                 _ = ended => {}
+                _ = is_down.changed() => connections.abort_all(),
                 () = self.accept(&listener, &mut connections) => {}
             }
         }

@@ -6,3 +6,4 @@ pub(crate) mod coordinators;
 pub(crate) mod elect;
 pub(crate) mod librdkafka;
 pub(crate) mod pause;
+pub(crate) mod stuck;

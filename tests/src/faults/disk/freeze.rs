@@ -1,12 +1,10 @@
 //! Freezes the file system of a [`Disk`], so that every write to it blocks.
 
-use std::io::{self, BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use super::Disk;
 use crate::error::HarnessError;
-use crate::tools::python3;
+use crate::faults::stalls::Frozen;
 
 /// Freezes its first argument (`FIFREEZE`, `FITHAW`) until its standard input is closed, also if the test has died. With
 /// a period in seconds, it thaws for an instant after each. It refuses a directory whose disk is not mounted.
@@ -29,34 +27,11 @@ while not ended:
         fcntl.ioctl(disk, 0xC0045878, 0)
 ";
 
-/// The disk is frozen until this is dropped. Drop it before the disk, and before killing a process that may be blocked on the disk.
-#[derive(Debug)]
-pub struct Frozen {
-    freezer: Child,
-}
-
 impl Disk {
     /// Freezes the file system. With a `period`, the writes that wait get through once in each.
     pub fn freeze(&self, period: Option<Duration>) -> Result<Frozen, HarnessError> {
-        let start = || {
-            let mut command = Command::new(python3().map_err(io::Error::other)?);
-            command
-                .args(["-c", FREEZE])
-                .arg(self.at())
-                .arg(period.unwrap_or_default().as_secs_f64().to_string());
-            let freezer = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-            let mut frozen = Frozen { freezer };
-            let line = frozen.freezer.stdout.take().and_then(|output| BufReader::new(output).lines().next());
-            line.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into())).map(|_| frozen)
-        };
-        start().map_err(HarnessError::io("freeze a disk"))
-    }
-}
-
-impl Drop for Frozen {
-    fn drop(&mut self) {
-        drop(self.freezer.stdin.take());
-        // It thaws the disk and ends.
-        let _ = self.freezer.wait();
+        let seconds = period.unwrap_or_default().as_secs_f64().to_string();
+        Frozen::by_script(FREEZE, [self.at().as_ref(), seconds.as_ref()])
+            .map_err(HarnessError::io("freeze a disk"))
     }
 }
