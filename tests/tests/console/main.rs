@@ -127,7 +127,9 @@ async fn a_deleted_topic_comes_back_and_is_erased(browser: &Browser, admin: &Adm
     let session = Session::open(browser);
     let back = session.change(&format!("/deleted-topic/undelete?id={id}"), &[("name", "archive")]).await;
     assert_eq!(back.status, 303, "{}", back.body);
-    assert_eq!(admin.wait_for_leaders("archive").await.unwrap().topic_id.to_string(), id);
+    // For clients, a topic id never changes its name.
+    assert_ne!(admin.wait_for_leaders("archive").await.unwrap().topic_id.to_string(), id);
+    assert_eq!(browser.get("/topics/archive/record?p=0&o=0").await.status, 200);
     browser.see("/topics/archive/delete", "come back for up to 1 d").await;
     assert_eq!(session.confirm_by_name("/topics/archive/delete", "archive").await.status, 303);
     let erase = format!("/deleted-topic/erase?id={id}");

@@ -74,7 +74,7 @@ fn choose(name: String, existing: Option<TopicId>, wanted: Option<TopicId>, list
     if wanted.is_none() && !deleted.is_empty() {
         say(&format!("the deleted topics named {name} stay in the trash; --id ID erases one of them"));
     }
-    let existing = existing.filter(|id| wanted.is_none_or(|wanted| wanted == *id));
+    let existing = existing.filter(|id| wanted.is_none_or(|wanted| wanted.is_same_topic(*id)));
     Target { name, id: existing.or(wanted.filter(|_| !deleted.is_empty())), exists: existing.is_some() }
 }
 

@@ -36,7 +36,11 @@ pub(super) async fn load(admin: &Admin) -> Result<Trash, Failure> {
 
 /// The deleted topics of this name, oldest first; with `id`, only that one.
 pub(super) fn named<'a>(trash: &'a Trash, name: &str, id: Option<TopicId>) -> Vec<&'a DeletedTopic> {
-    trash.topics.iter().filter(|topic| topic.name == name && id.is_none_or(|id| id == topic.id)).collect()
+    trash
+        .topics
+        .iter()
+        .filter(|topic| topic.name == name && id.is_none_or(|id| id.is_same_topic(topic.id)))
+        .collect()
 }
 
 /// `klamm topic list --deleted`.

@@ -98,7 +98,8 @@ pub(crate) struct TopicQuery {
 
 async fn find(app: &App, id: &str) -> Result<Row, Failure> {
     let found = load(app).await?.ok().and_then(|trash| {
-        let topic = trash.topics.iter().find(|topic| id.parse() == Ok(topic.id))?;
+        let topic =
+            trash.topics.iter().find(|topic| id.parse().is_ok_and(|id| topic.id.is_same_topic(id)))?;
         Some(Row::new(&trash, topic))
     });
     found.ok_or_else(|| Failure::NotFound { what: format!("deleted topic with the id {id}") })
