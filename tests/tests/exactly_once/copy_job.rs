@@ -103,7 +103,8 @@ async fn the_checker_sees_records_of_aborted_transactions() {
         .with_mutant("open-transaction-is-stable");
     let results = run(&spec, [franz_go], &[]).await;
     let findings: String = results.iter().map(|(_, result)| result.findings.join("\n")).collect();
-    assert!(findings.contains("was copied 2 times"), "{findings}");
+    // Each aborted transaction adds a copy, and only the first findings are listed.
+    assert!((2..10).any(|count| findings.contains(&format!("was copied {count} times"))), "{findings}");
     assert!(results.iter().all(|(_, result)| result.read_finding_count > 0), "{results:#?}");
 }
 
