@@ -15,24 +15,18 @@ fn many_large_requests_share_the_memory_and_all_get_through() {
     let (head, tail) = request.split_at(request.len() / 2);
     let mut clients: Vec<_> = (0..40).map(|_| test.connect()).collect();
     // The first halves take 18 MiB, and the budget is 12 MiB.
-    let senders: Vec<_> = clients
-        .iter_mut()
-        .map(|client| Client { stream: client.stream.try_clone().unwrap() })
-        .map(|mut client| {
-            let (head, tail) = (head.to_vec(), tail.to_vec());
-            thread::spawn(move || {
-                client.send(&head);
-                client.send(&tail);
-            })
-        })
-        .collect();
-    for client in &mut clients {
-        assert!(client.frame().is_some());
-    }
-    senders.into_iter().for_each(|sender| sender.join().unwrap());
+    thread::scope(|scope| {
+        for client in &mut clients {
+            scope.spawn(|| {
+                client.send(head);
+                eventually("the budget is spent", || test.counts().memory_waits > 0);
+                client.send(tail);
+                assert!(client.frame().is_some());
+            });
+        }
+    });
     let memory = test.server.memory();
     assert!(memory.used_peak <= memory.limit, "{memory:?}");
-    assert!(test.counts().memory_waits > 0, "the budget was never spent");
     drop(clients);
     test.assert_serves();
     test.assert_nothing_left();
