@@ -81,9 +81,11 @@ mod tests {
 
     use super::*;
 
+    type Other = (&'static str, ThreadState, Option<u64>);
+
     /// Data thread 1 is stalled in an operation. Thread 2 has begun `operations` since the last sample, or
     /// is reading outside of any.
-    fn wait(work: Work, own: (ThreadState, bool), other: (&str, ThreadState, Option<u64>)) -> Wait {
+    fn wait(work: Work, own: (ThreadState, bool), other: Other) -> Wait {
         let (name, state, operations) = other;
         let stalled =
             ThreadProgress { id: 1, operations: 3, steps: 9, is_in_operation: true, is_reading: own.1 };
