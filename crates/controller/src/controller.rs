@@ -85,13 +85,16 @@ impl Controller {
         let (mut store, snapshots) = open_or_set_aside(&mut options, &transport).await?;
         addresses::check(&options, &mut store, &snapshots).await?;
         let reader = store.reader();
-        let (recovery_sender, recovery_state) = voter_recovery::of(&store);
-        let (lost, log) = (store.lost_record()?, store.io_progress());
+        let (sender, recovery_state) = voter_recovery::of(&store);
+        let own = OwnState { reader: reader.clone(), lost: store.lost_record()?, recovery_state: sender };
+        let log = store.io_progress();
         let (machine, committed, metrics) = state_machine(&options, &snapshots);
         let raft = start_raft(&options, recovery_state.get(), transport.clone(), (store, machine)).await?;
         let (status_sender, status) = watch::channel(ControllerStatus::NEW);
         let shutdown = CancellationToken::new();
         let (handle, mailboxes) = ControllerHandle::new();
+        let lease = options.timing.election_timeout_max();
+        let supervision = ControllerSupervision { raft: raft.clone(), steps: Arc::default(), log, lease };
         let active = ActiveController {
             raft: raft.clone(),
             settings: active_settings(&options),
@@ -100,17 +103,14 @@ impl Controller {
             committed: committed.clone(),
             status: status_sender.clone(),
             leading: None,
-            steps: Arc::default(),
+            steps: Arc::clone(&supervision.steps),
         };
-        let lease = options.timing.election_timeout_max();
-        let supervision =
-            ControllerSupervision { raft: raft.clone(), steps: Arc::clone(&active.steps), log, lease };
         let listener = options.inter_broker_listener.clone();
         let paths = active.settings.paths.clone().follow_brokers(committed.clone(), listener);
         let reporting = report(raft.clone(), committed.clone(), status_sender.clone());
         let watch_task = leader_watch(&options, &raft, &transport, &recovery_state);
-        let (responses, response_times) = (watch_task.responses.clone(), watch_task.response_times.clone());
-        let own = OwnState { reader: reader.clone(), lost, recovery_state: recovery_sender };
+        let responses = Arc::clone(&watch_task.responses);
+        let response_times = Arc::clone(&watch_task.response_times);
         let recovery = voter_recovery(&options, &raft, &transport, own, status_sender.clone());
         let auto_join = AutoJoin::new(&options, &raft, &transport, &status).run(recovery_state.clone());
         let parts = ControllerTasks { status: status_sender.clone() };
