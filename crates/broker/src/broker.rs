@@ -93,7 +93,7 @@ pub enum BrokerStartError {
     #[error("no log directory has an identity")]
     NoDirectoryId,
     /// The runtime shut down during the start.
-    #[error("the runtime ended during the start")]
+    #[error("the runtime shut down during startup")]
     Interrupted,
 }
 
@@ -113,7 +113,7 @@ pub enum BrokerFailure {
         reason: String,
     },
     /// A task of the broker ended unexpectedly.
-    #[error("a task of the broker has ended: {part}")]
+    #[error("a broker task exited: {part}")]
     Ended { part: &'static str },
 }
 

@@ -23,7 +23,7 @@ pub enum EncodeError {
     NotUtf8 { place: RecordPlace, part: &'static str },
     #[error("the {part} of {place} does not fit its schema: {reason}")]
     Mismatch { place: RecordPlace, part: &'static str, reason: klamm_schema::EncodeError },
-    #[error("the value of {place} was written as another message of Protobuf")]
+    #[error("the value of {place} was written with another message type of the Protobuf schema")]
     OtherMessage { place: RecordPlace },
 }
 

@@ -91,7 +91,7 @@ pub enum ClientError {
     #[error("{endpoint} has no version of {api} that this client supports")]
     Unsupported { endpoint: NodeAddress, api: ApiKey },
     /// A frame with an invalid length. The connection is closed.
-    #[error("{endpoint} sent a malformed frame, as a listener with TLS does to a client without: {source}")]
+    #[error("{endpoint} sent a malformed frame, so it may be a listener with TLS: {source}")]
     Frame { endpoint: NodeAddress, source: FrameError },
     #[error("{endpoint} sent a malformed response to {api}: {source}")]
     Decode { endpoint: NodeAddress, api: ApiKey, source: DecodeError },
@@ -102,7 +102,7 @@ pub enum ClientError {
     #[error("this broker does not support {api} as needed: {source}")]
     Encode { api: ApiKey, source: EncodeError },
     /// A fetched record batch is corrupt.
-    #[error("a batch of {partition} is damaged: {source}")]
+    #[error("a batch of {partition} is corrupt: {source}")]
     Batch { partition: TopicPartition, source: BatchError },
     /// The partition is not in the metadata.
     #[error("partition {partition} does not exist")]

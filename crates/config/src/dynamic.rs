@@ -14,7 +14,7 @@ pub enum DynamicError {
         nearest: Option<&'static str>,
     },
     /// The setting of a listener's key store or trust store has capital letters in the listener's name.
-    #[error("{name} is a setting only in small letters")]
+    #[error("{name} must be written in lowercase")]
     CapitalLetters {
         /// The name, cut to `ValueError::TEXT_LEN_MAX` characters.
         name: String,

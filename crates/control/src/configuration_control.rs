@@ -62,7 +62,7 @@ pub enum ConfigValueError {
     #[error("unknown setting {key}")]
     Unknown { key: String },
     /// The setting exists only with the listener's name in small letters.
-    #[error("unknown setting {key}; write it in small letters, also the name of the listener")]
+    #[error("unknown setting {key}; write it in lowercase, including the listener name")]
     CapitalLetters { key: String },
     /// The value is invalid.
     #[error("{key} cannot be {value:?}: {allowed}")]
@@ -117,7 +117,7 @@ pub enum ConfigError {
     #[error("an ACL for a network needs the feature {ACL_VERSION}; raise it with `klamm cluster upgrade`")]
     NoNetworkAcls,
     /// `INVALID_UPDATE_VERSION`: a registry has reserved a schema id that is not above all earlier ones.
-    #[error("schema ids up to {highest} may have been given")]
+    #[error("schema ids up to {highest} may already be assigned")]
     SchemaIdTaken { highest: u32 },
     /// `INVALID_UPDATE_VERSION`: the client must read the record again.
     #[error("another client has changed the mirror's record")]

@@ -25,7 +25,7 @@ pub enum ProducerIdError {
         epoch: BrokerEpoch,
     },
     /// `UNKNOWN_SERVER_ERROR`: fewer than a block of the 2^63 ids are left.
-    #[error("producer ids are used up at {end}")]
+    #[error("producer ids are exhausted at {end}")]
     Exhausted {
         /// The first free id.
         end: ProducerId,

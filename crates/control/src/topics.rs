@@ -139,7 +139,7 @@ pub enum TopicError {
     #[error("invalid setting")]
     Config(#[source] ConfigValueError),
     /// `POLICY_VIOLATION`: the request would create too many records.
-    #[error("the request leads to more than {RECORDS_PER_REQUEST_MAX} records")]
+    #[error("the request would create more than {RECORDS_PER_REQUEST_MAX} metadata records")]
     TooLarge,
 }
 

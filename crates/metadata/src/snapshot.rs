@@ -30,7 +30,7 @@ pub enum SnapshotError {
     #[error("unknown snapshot version {version}")]
     UnknownVersion { version: u32 },
     /// A part is out of order: a chunk before the header, a second header, or anything after the trailer.
-    #[error("a snapshot part is out of place")]
+    #[error("a metadata snapshot part is out of order")]
     OutOfPlace,
     /// The number of records differs from that in the trailer.
     #[error("the snapshot has {found} records and should have {expected}")]

@@ -46,13 +46,13 @@ pub enum RepairError {
     Stopped(TopicName),
     #[error("topic {0}: {1}")]
     OfTopic(TopicName, Problem),
-    #[error("the offset for {at} must be from {first} to {last}, the source's end")]
+    #[error("the offset for {at} must be between {first} and the source's end offset {last}")]
     OutOfRange { at: TopicPartition, first: Offset, last: Offset },
-    #[error("the source has no damaged batch of {0} at offset {1}, where the copy ends")]
+    #[error("the source has no corrupt batch of {0} at offset {1}, where the copy ends")]
     NotDamaged(TopicPartition, Offset),
     #[error("the source does not show where the batch of {0} at offset {1} ends")]
     UnknownEnd(TopicPartition, Offset),
-    #[error("{0} has an open transaction, and these offsets may have its outcome")]
+    #[error("{0} has an open transaction, and these offsets may contain its commit or abort marker")]
     OpenTransaction(TopicPartition),
 }
 

@@ -36,7 +36,7 @@ pub enum DecodeError {
         at: usize,
     },
     /// More array elements than the remaining bytes can hold. Nothing was allocated for them.
-    #[error("{count} elements of at least {len_min} bytes at {at}, {remaining} bytes left")]
+    #[error("{count} elements of at least {len_min} bytes at {at} exceed the {remaining} bytes left")]
     ArrayTooLong {
         /// Where the elements would begin.
         at: usize,
@@ -98,7 +98,7 @@ pub enum DecodeError {
         unread: usize,
     },
     /// Bytes behind the end of a message.
-    #[error("{remaining} bytes behind the message, at {at}")]
+    #[error("{remaining} trailing bytes after the message, at {at}")]
     TrailingBytes {
         /// Where the message ends.
         at: usize,

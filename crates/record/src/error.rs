@@ -108,13 +108,13 @@ pub enum RecordError {
     #[error("an integer in it is too long")]
     Varint,
     /// The key's length is below -1.
-    #[error("its key has length {length}")]
+    #[error("its key has invalid length {length}")]
     KeyLength {
         /// The length field.
         length: i32,
     },
     /// The value's length is below -1.
-    #[error("its value has length {length}")]
+    #[error("its value has invalid length {length}")]
     ValueLength {
         /// The length field.
         length: i32,
@@ -126,13 +126,13 @@ pub enum RecordError {
         count: i32,
     },
     /// A header's key is null or has a negative length.
-    #[error("a header's key has length {length}")]
+    #[error("a header key has invalid length {length}")]
     HeaderKeyLength {
         /// The length field.
         length: i32,
     },
     /// A header's value has a length below -1.
-    #[error("a header's value has length {length}")]
+    #[error("a header value has invalid length {length}")]
     HeaderValueLength {
         /// The length field.
         length: i32,

@@ -152,7 +152,7 @@ pub enum DeletionError {
         high_watermark: Offset,
     },
     /// A replica that runs or may be elected has not deleted the records in time. Kafka: REQUEST_TIMED_OUT.
-    #[error("not all replicas that run or may be elected followed in time")]
+    #[error("timed out waiting for all live or electable replicas")]
     TimedOut,
     /// The replica's log is out of service. Kafka: KAFKA_STORAGE_ERROR.
     #[error("the log is out of service")]

@@ -39,7 +39,7 @@ pub enum MirrorWrite {
 /// Why the leader writes nothing for a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MirrorError {
-    #[error("the topic is no mirror of this source")]
+    #[error("the topic is not a mirror of this source")]
     OtherSource,
     #[error("the mirror is {0}, and takes no more records from its source")]
     NotMirroring(MirrorState),

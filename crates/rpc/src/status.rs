@@ -21,7 +21,7 @@ pub enum RpcError {
     #[error("the connection broke: {reason}")]
     Lost { reason: String },
     /// No response within the deadline. The call may have been executed, or may still be.
-    #[error("no response in time")]
+    #[error("no response before the timeout")]
     TimedOut,
     /// The node is not the active controller; it has executed nothing.
     #[error("not the active controller")]

@@ -14,7 +14,7 @@ pub enum Limit {
     Levels,
     #[error("the schema's patterns exceed the limit of {} MiB", PATTERN_BYTES_MAX >> 20)]
     Patterns,
-    #[error("its check was ended")]
+    #[error("its validation was cancelled")]
     Ended,
 }
 

@@ -32,7 +32,7 @@ pub(crate) enum IsoError {
     Local,
     #[error("is not a duration such as P1DT2H30M")]
     Duration,
-    #[error("does not exist on the calendar or the clock")]
+    #[error("is not a valid date or time")]
     Nonexistent,
     #[error("has no time zone; end the time with Z for UTC, or with an offset such as +01:00")]
     NoZone,

@@ -26,7 +26,7 @@ impl std::fmt::Debug for JaasModule {
 /// Why a JAAS configuration cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum JaasError {
-    #[error("ends within a text in quotes")]
+    #[error("has an unterminated quoted string")]
     OpenQuote,
     #[error("lacks the {0}")]
     Missing(&'static str),
@@ -177,7 +177,7 @@ mod tests {
             ("A wrong a=b;", "has \"wrong\" where a flag, such as required belongs"),
             ("A required a=b", "lacks the semicolon at the end"),
             ("A required a b;", "lacks the equals sign"),
-            ("A required a=\"b;", "ends within a text in quotes"),
+            ("A required a=\"b;", "has an unterminated quoted string"),
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), problem);
         }

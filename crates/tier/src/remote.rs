@@ -54,7 +54,7 @@ pub enum RemoteError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The damaged part begins in the object `key`, and may reach into the next.
-    #[error("the object {key} is damaged: {source}")]
+    #[error("the object {key} is corrupt: {source}")]
     Damaged { key: String, source: FormatError },
     #[error("offset {offset} is not in the object store, which has {start} to {end}")]
     OutOfRange { offset: Offset, start: Offset, end: Offset },

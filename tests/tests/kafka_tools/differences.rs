@@ -41,7 +41,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         steps: "topic-create-too-many-replicas",
         kafka: &["Error while executing topic command : Unable to replicate the partition 9 time(s): *"],
         klamm: &[
-            "Error while executing topic command : a replication factor of 9 needs as many brokers, and 3 can be used",
+            "Error while executing topic command : replication factor 9 exceeds the number of usable brokers (3)",
         ],
         why: WORDS,
     },

@@ -153,7 +153,7 @@ fn judge(
         _ => return Err("the libraries disagree about what one of them has written".to_owned()),
     }
     // Java reads a byte above 1 as false, and Python as true. They agree if a later entry of a map has the same key.
-    let is_in_replaced_entry = |text: String| text.contains(']') && text.ends_with("is no boolean");
+    let is_in_replaced_entry = |text: String| text.contains(']') && text.ends_with("is not a boolean");
     if is_damaged && verdict.as_ref().is_err_and(|problem| is_in_replaced_entry(problem.to_string())) {
         return Ok("disputed");
     }

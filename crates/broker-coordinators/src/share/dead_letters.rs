@@ -68,7 +68,7 @@ enum DeadLetterError {
     Remote(#[from] klamm_broker::partition::ReadFailure),
     #[error("the records cannot be read: {0}")]
     Damaged(#[from] klamm_record::BatchError),
-    #[error("the letters cannot be encoded: {0}")]
+    #[error("cannot encode the dead letters: {0}")]
     Build(#[from] klamm_record::BuildError),
     #[error("this broker no longer has the partition")]
     SourceUnavailable,

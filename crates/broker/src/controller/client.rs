@@ -59,7 +59,7 @@ pub enum ControllerError {
     #[error("the controller rejected the request: {code}: {message}")]
     Rejected { code: ErrorCode, message: String },
     /// No active controller was found in time; nothing was changed.
-    #[error("no active controller in time: {last}")]
+    #[error("timed out waiting for an active controller: {last}")]
     NotFound {
         /// The error of the last node.
         last: RpcError,

@@ -21,10 +21,10 @@ const PREFETCH_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProducerIdError {
     /// No block arrived in time; a retry may succeed. Kafka: COORDINATOR_LOAD_IN_PROGRESS.
-    #[error("no block of producer ids in time")]
+    #[error("timed out waiting for a producer id block")]
     TimedOut,
     /// The controller returned an error.
-    #[error("no block of producer ids")]
+    #[error("cannot allocate a producer id block")]
     Controller(#[from] ControllerError),
     /// The controller returned an invalid block.
     #[error("invalid block of {length} producer ids from {first}")]

@@ -18,14 +18,14 @@ use klamm_types::Offset;
 #[derive(Debug, thiserror::Error)]
 pub enum FeedError {
     /// An entry does not follow the one before it.
-    #[error("the feed continues at offset {found} instead of {expected}")]
+    #[error("received metadata at offset {found}, expected offset {expected}")]
     Gap {
         /// The entry that came.
         found: Offset,
         expected: Offset,
     },
     /// A snapshot that ends before what is applied already.
-    #[error("the feed has a snapshot of offset {found}, but {applied} is applied")]
+    #[error("received a metadata snapshot at offset {found}, but offset {applied} is already applied")]
     WentBack {
         /// The last offset of the snapshot.
         found: Offset,
@@ -36,7 +36,7 @@ pub enum FeedError {
     #[error("the feed sent an unexpected event")]
     OutOfPlace,
     /// A snapshot is incomplete or inconsistent.
-    #[error("the snapshot cannot be read")]
+    #[error("cannot read the metadata snapshot")]
     Snapshot(#[source] SnapshotError),
     /// This binary cannot decode an entry.
     #[error("the entry at offset {offset} cannot be read")]

@@ -15,7 +15,7 @@ use crate::blocking::run_blocking;
 pub enum StrayRemovalError {
     #[error("the broker has no such stray log")]
     Unknown,
-    #[error("the broker is starting or stopping; try again when it serves")]
+    #[error("the broker is starting or stopping; try again when it is ready")]
     NotServing,
     #[error("{0} has no leader, so this log may be needed; resolve what `klamm why {0}` reports first")]
     Leaderless(TopicPartition),

@@ -25,7 +25,7 @@ const PREFERRED_MAX: usize = 100_000;
 /// Why a replica does not move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MoveRefused {
-    #[error("the topic's name is too long for the directory of a copy")]
+    #[error("the topic name is too long for the future replica's directory name")]
     NameTooLong,
     #[error("the path is not one of log.dirs")]
     UnknownDirectory,

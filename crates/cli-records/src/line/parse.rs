@@ -36,7 +36,7 @@ pub enum LineError {
         text: String,
     },
     /// The line is no JSON object.
-    #[error("is no JSON object: {0}")]
+    #[error("is not a JSON object: {0}")]
     Json(String),
     /// The object has no such field.
     #[error(

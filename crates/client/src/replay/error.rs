@@ -25,11 +25,11 @@ pub enum ReplayError {
     Denied { operation: &'static str, resource: String },
     #[error("the group has no dead letter for {0}")]
     NoLetter(RecordAddress),
-    #[error("the name of the topic {0} is too long for a journal of replays")]
+    #[error("the topic name {0} is too long to derive a replay journal topic from it")]
     NameTooLong(TopicName),
-    #[error("the record {0} is no entry of a journal of replays that this version can read")]
+    #[error("record {0} is not a replay journal entry that this version can read")]
     ForeignEntry(RecordAddress),
-    #[error("cannot write the journal of replays: {0}")]
+    #[error("cannot write the replay journal: {0}")]
     Journal(#[from] ProduceError),
     #[error("cannot build a batch: {0}")]
     Build(#[from] BuildError),

@@ -8,13 +8,13 @@ use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EncodingError {
     /// The file mixes UTF-8 and another encoding, so every choice would make some letters wrong.
-    #[error("line {line}: has a letter that is not UTF-8, and others are; save the file as UTF-8")]
+    #[error("line {line}: mixes UTF-8 with another encoding; save the file as UTF-8")]
     Mixed {
         /// The line of the first letter that is not in UTF-8, from 1.
         line: usize,
     },
     /// The file is not text, but for example an archive.
-    #[error("is no text file")]
+    #[error("is not a text file")]
     NoText,
 }
 

@@ -28,7 +28,7 @@ pub struct Placement {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PlacementError {
     /// Each replica needs a separate broker.
-    #[error("a replication factor of {replication_factor} needs as many brokers, and {usable} can be used")]
+    #[error("replication factor {replication_factor} exceeds the number of usable brokers ({usable})")]
     TooFewBrokers {
         replication_factor: usize,
         /// The number of brokers that accept replicas.

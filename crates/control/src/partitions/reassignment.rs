@@ -50,7 +50,7 @@ pub enum ReassignmentError {
         wanted: usize,
     },
     /// `INVALID_REPLICA_ASSIGNMENT`: all replicas in sync would be removed at once.
-    #[error("no complete replica would be left")]
+    #[error("no remaining replica would have all committed records")]
     NothingLeft,
 }
 

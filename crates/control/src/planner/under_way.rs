@@ -41,9 +41,9 @@ pub enum Obstacle {
     NoRoom { bytes: u64 },
     #[error("it has no leader to copy from; start one of its brokers")]
     NoLeader,
-    #[error("broker {broker}, to which it moves, is down")]
+    #[error("its target broker {broker} is down")]
     TargetDown { broker: BrokerId },
-    #[error("broker {broker}, to which it moves, is cordoned")]
+    #[error("its target broker {broker} is cordoned")]
     TargetCordoned { broker: BrokerId },
     #[error("its new replica on broker {broker} is offline")]
     TargetOffline { broker: BrokerId },

@@ -25,7 +25,7 @@ pub(super) enum Obstacle {
     #[error("this controller only joins a quorum, and none of those that respond has one")]
     NoQuorum,
     #[error(
-        "none of them has a quorum, and {address} has other settings; give all controllers the same list"
+        "none of them has a quorum, and {address} has different settings; use one controller list on all"
     )]
     OtherSettings { address: NodeAddress },
     #[error("two of them are node {id}; list each controller once, and give each its own node.id")]

@@ -80,7 +80,7 @@ pub enum EntryError {
     #[error(transparent)]
     Envelope(#[from] EnvelopeError),
     /// A voter has no address.
-    #[error("the voters and their nodes do not match: {reason}")]
+    #[error("inconsistent quorum membership: {reason}")]
     Membership {
         /// The error of openraft.
         reason: String,
@@ -139,10 +139,10 @@ pub enum LogStoreError {
         committed: u64,
     },
     /// The new vote has an older term than the saved one.
-    #[error("a vote of term {term} came after one of term {saved}")]
+    #[error("cannot vote in term {term}: already voted in term {saved}")]
     VoteWentBack { term: u64, saved: u64 },
     /// A second vote in the same term is for another node, which has no quorum of votes yet.
-    #[error("a vote for node {node_id} in term {term} came after one for node {saved_for}")]
+    #[error("cannot vote for node {node_id} in term {term}: already voted for node {saved_for}")]
     VotedTwice {
         term: u64,
         /// The node in the new vote.

@@ -147,9 +147,9 @@ fn committed_entries_are_not_truncated_and_votes_do_not_go_back() {
         assert_eq!(entries(&store).await.len(), 3);
         store.save_vote(&vote(4, 1, false)).await.unwrap();
         let error = store.save_vote(&vote(3, 2, false)).await.unwrap_err();
-        assert!(error.to_string().contains("a vote of term 3 came after one of term 4"), "{error}");
+        assert!(error.to_string().contains("in term 3: already voted in term 4"), "{error}");
         let error = store.save_vote(&vote(4, 2, false)).await.unwrap_err();
-        assert!(error.to_string().contains("a vote for node 2 in term 4"), "{error}");
+        assert!(error.to_string().contains("cannot vote for node 2 in term 4"), "{error}");
         assert_eq!(store.reader().read_vote().await.unwrap(), Some(vote(4, 1, false)));
         // A node follows an elected leader whatever its own vote was.
         store.save_vote(&vote(4, 2, true)).await.unwrap();

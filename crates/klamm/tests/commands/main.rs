@@ -158,7 +158,7 @@ fn a_malformed_line_and_an_unknown_topic_are_explained() {
         cluster.with_input(&["topic", "produce", "orders", "--format", "json"], "{\"value\":1}\nno\n");
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(error.contains("line 2 is no JSON object"), "{error}");
+    assert!(error.contains("line 2 is not a JSON object"), "{error}");
     assert!(error.contains("1 record delivered"), "{error}");
     assert_eq!(cluster.done(&words("topic consume orders")), "1\n");
     for line in [

@@ -122,7 +122,7 @@ pub enum Problem {
     #[error("leader epoch {epoch} starts past the log end {log_end_offset}")]
     EpochPastEnd { epoch: LeaderEpoch, log_end_offset: Offset },
     /// Offsets are missing within a segment.
-    #[error("{missing} offsets are missing in {gaps} places, first here")]
+    #[error("{missing} offsets are missing in {gaps} gaps; the first gap is here")]
     OffsetGaps {
         /// The number of gaps.
         gaps: u64,
@@ -140,7 +140,7 @@ pub enum Problem {
     OffsetsLost { start: Offset, end: Offset },
     /// A segment begins with a valid batch, but not with the one that was written there, so the file comes
     /// from another log.
-    #[error("the segment is of another log")]
+    #[error("the segment belongs to another log")]
     ForeignSegment,
     /// `partition.metadata` says that there is a `segment-list`.
     #[error("segment-list is missing")]
@@ -152,7 +152,7 @@ pub enum Problem {
         bytes: u64,
     },
     /// Bytes of an index cannot be an entry.
-    #[error("the bytes cannot be an entry")]
+    #[error("the entry is malformed")]
     IndexEntryInvalid,
     /// An entry does not come after the one before it.
     #[error("the entry does not come after the one before it")]
@@ -211,7 +211,7 @@ pub enum Problem {
         found: Offset,
     },
     /// An aborted transaction is missing in the transaction index.
-    #[error("producer {producer_id} aborted a transaction here that the transaction index does not have")]
+    #[error("the abort marker of producer {producer_id} is missing from the transaction index")]
     AbortNotIndexed { producer_id: ProducerId },
     /// More transactions are open at once than are followed.
     #[error("more than {limit} transactions are open at once; later ones were not checked")]
@@ -220,7 +220,7 @@ pub enum Problem {
     #[error("the snapshot is of an offset past the log end {log_end_offset}")]
     SnapshotPastEnd { log_end_offset: Offset },
     /// A producer snapshot has a batch that is newer than the snapshot.
-    #[error("producer {producer_id} has offset {known}, which the snapshot is too old to know")]
+    #[error("producer {producer_id} has offset {known}, which is later than the snapshot")]
     SnapshotKnowsTooMuch { producer_id: ProducerId, known: Offset },
     /// A segment has no file of its own, only an index.
     #[error("there is no segment file beside the index")]

@@ -44,7 +44,7 @@ pub enum BackError {
         "the source has other records in {0}, and it is unknown where this cluster's would continue them"
     )]
     Unrelated(TopicPartition),
-    #[error("the copy of {0} differs from its source, so the offsets of its groups do not fit there")]
+    #[error("the copy of {0} differs from its source, so its committed offsets are not valid there")]
     Diverged(TopicPartition),
     #[error("a cluster has lost records of {0} since they were sent back")]
     Lost(TopicPartition),
@@ -52,11 +52,11 @@ pub enum BackError {
         "the source would delete or refuse records of {topic}; set {setting} for the topic there, as it is here"
     )]
     Stricter { topic: TopicName, setting: String },
-    #[error("the file's user needs {0} at the source")]
+    #[error("the user in --mirror-config needs {0} at the source")]
     Denied(String),
     #[error("the source refuses {0}: {1}")]
     Refused(String, ClientError),
-    #[error("another `klamm mirror back` has been at work at the same time")]
+    #[error("another `klamm mirror back` was running at the same time")]
     Overtaken,
     #[error("the records so far are sent, but {0} has a producer or an open transaction here")]
     Written(TopicPartition),

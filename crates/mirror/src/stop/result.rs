@@ -61,7 +61,7 @@ pub struct StoppedPartition {
 pub enum StopError {
     #[error(transparent)]
     Mirror(#[from] MirrorError),
-    #[error("topic {0} is not one of the mirror's copies")]
+    #[error("topic {0} is not replicated by this mirror")]
     NoCopy(TopicName),
     #[error("there is nothing to stop: this cluster has no copy that the file selects")]
     Nothing,

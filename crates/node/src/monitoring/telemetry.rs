@@ -55,13 +55,13 @@ pub struct Levels {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LevelError {
     /// The text is not a level.
-    #[error("{text:?} is no level; levels are error, warn, info, debug, trace and off")]
+    #[error("{text:?} is not a log level; levels are error, warn, info, debug, trace and off")]
     NoLevel {
         /// The given text, shortened.
         text: String,
     },
     /// There is no logger of this name.
-    #[error("{text:?} is no logger")]
+    #[error("{text:?} is not a logger name")]
     NoLogger {
         /// The given text, shortened.
         text: String,

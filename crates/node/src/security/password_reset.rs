@@ -35,7 +35,7 @@ pub enum PasswordResetError {
     NoIdentity(String),
     #[error("the controllers do not accept this node's settings: {0}")]
     NotAccepted(String),
-    #[error("{0}; check that most controllers run, and repeat the command")]
+    #[error("{0}; check that a majority of the controllers are running, and repeat the command")]
     Controller(ControllerError),
     #[error("the controller has refused the password: {0}")]
     Refused(String),

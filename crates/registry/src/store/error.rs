@@ -19,7 +19,7 @@ pub(super) enum StoreError {
     NotCompacted(String),
     #[error("it is a mirror; change schemas at its source, or make it writable with `klamm mirror stop`")]
     Mirrored,
-    #[error("a batch is damaged: {0}")]
+    #[error("a batch is corrupt: {0}")]
     Damaged(#[from] BatchError),
     #[error("the records do not fit into a batch: {0}")]
     Build(#[from] BuildError),

@@ -53,7 +53,7 @@ pub(super) enum Flaw {
     Truncated,
     #[error("a number is too large for its type")]
     Overflow,
-    #[error("{0} is no boolean")]
+    #[error("{0} is not a boolean")]
     NoBoolean(u8),
     #[error("the length {0} is negative")]
     NegativeLength(i64),

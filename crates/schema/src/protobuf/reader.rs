@@ -15,7 +15,7 @@ pub(super) enum Flaw {
     Truncated,
     #[error("a number has more than ten bytes")]
     LongVarint,
-    #[error("{0} is no tag of a field")]
+    #[error("{0} is not a valid field tag")]
     NoTag(u64),
     #[error("a group ends that has not begun")]
     StrayGroupEnd,

@@ -10,7 +10,7 @@ pub enum SaslError {
     /// One text for a wrong user and a wrong password, so that user names cannot be enumerated.
     #[error("invalid user name or password")]
     InvalidCredentials,
-    #[error("malformed message of the login")]
+    #[error("malformed SASL message")]
     Malformed,
     #[error(transparent)]
     Token(TokenError),

@@ -18,7 +18,7 @@ pub enum FileError {
     Read { path: PathBuf, source: io::Error },
     #[error("{} is a directory; name the file in it", path.display())]
     Directory { path: PathBuf },
-    #[error("{} has {bytes} bytes, no configuration is that long", path.display())]
+    #[error("{} is too large for a configuration file ({bytes} bytes)", path.display())]
     TooLong { path: PathBuf, bytes: u64 },
     #[error("{path} can be written by anybody; run: chmod o-w {path}", path = path.display())]
     WritableByAll { path: PathBuf },

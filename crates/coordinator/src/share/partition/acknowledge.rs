@@ -74,7 +74,7 @@ pub enum AcknowledgeError {
     NotAscending,
     #[error("an acknowledged range must have one type, or one for each offset")]
     WrongNumberOfTypes,
-    #[error("{0} is not a type of acknowledgement")]
+    #[error("{0} is not a valid acknowledgement type")]
     UnknownType(i8),
     #[error("a request that renews locks must set IsRenewAck")]
     UnexpectedRenewal,
