@@ -30,10 +30,10 @@ mod why;
 /// The commands for administration.
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
-    /// Create, change and delete topics, and send and read their records.
+    /// Create, alter and delete topics; produce and consume records.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Show groups and their lag; reset and delete their offsets.
+    /// Show consumer groups and their lag; reset and delete committed offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// Show, check, register and delete the schemas of a schema registry.
@@ -48,13 +48,13 @@ pub enum AdminCommand {
     /// Look up offsets, also by time.
     #[command(subcommand)]
     Offset(offset::OffsetCommand),
-    /// Show what tiered topics have in the object store, and check it.
+    /// Inspect, verify and recover tiered storage.
     #[command(subcommand)]
     Tier(tier::TierCommand),
     /// Show and change settings of topics, brokers and groups.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// List and change the users that log in with a password.
+    /// Manage SASL/SCRAM users.
     #[command(subcommand)]
     User(user::UserCommand),
     /// List and change access control lists (ACLs).
@@ -66,10 +66,10 @@ pub enum AdminCommand {
     /// Show the cluster's health, brokers and metadata quorum; balance it; upgrade features.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Add, drain, remove and replace nodes; check whether one can stop.
+    /// Add, drain, decommission and replace nodes; check whether one can stop safely.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Find out what is wrong with the cluster, a topic, a group or a node, and what helps.
+    /// Diagnose problems with the cluster, a topic, a group or a node, and suggest fixes.
     Why(why::WhyArgs),
     /// Save clusters under names, so that commands do not need --bootstrap-server.
     #[command(subcommand)]
@@ -80,7 +80,7 @@ pub enum AdminCommand {
     /// Prepare a cluster from inside a pod; the Helm chart runs this.
     #[command(subcommand)]
     Kubernetes(kubernetes::KubernetesCommand),
-    /// Inspect the files of a log, without a broker.
+    /// Dump and verify log segments, without a broker.
     #[command(subcommand)]
     Log(log::LogCommand),
 }

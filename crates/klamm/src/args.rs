@@ -22,7 +22,7 @@ pub(crate) struct Args {
 pub(crate) enum Command {
     /// Run a node: a broker, a controller, or both.
     Server(ServerArgs),
-    /// Run a small cluster on this machine, to try things out. Its data stays between runs.
+    /// Run a local development cluster. Its data persists between runs.
     Dev(DevArgs),
     /// Check whether a node on this machine is ready: exit code 0 if it is, 1 if not, 3 if it does not respond.
     Health(HealthArgs),
@@ -30,15 +30,15 @@ pub(crate) enum Command {
     Console(ConsoleArgs),
     /// Serve a schema registry for a Klamm or Apache Kafka cluster.
     Registry(crate::registry::RegistryArgs),
-    /// Copy topics from another Kafka or Klamm cluster with the same offsets: to move, or for a standby.
+    /// Replicate another Kafka or Klamm cluster with the same offsets, for migration or disaster recovery.
     #[command(subcommand)]
     Mirror(klamm_cli::MirrorCommand),
     #[command(flatten)]
     Admin(AdminCommand),
-    /// Back up the cluster's metadata, or reset a lost password, with the files of a node.
+    /// Back up the cluster metadata or reset a lost password; run this on a node.
     #[command(subcommand)]
     Metadata(crate::recovery::MetadataCommand),
-    /// Replace a metadata quorum that has lost its majority.
+    /// Recover a controller quorum that has lost its majority.
     #[command(subcommand)]
     Quorum(crate::recovery::QuorumCommand),
     /// Rebuild a lost cluster from its object store, on a stopped controller with empty directories.

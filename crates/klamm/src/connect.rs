@@ -12,7 +12,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, value_name = "URL")]
     // It is parsed later, since an error of the argument parser would repeat the password.
     connect: Option<String>,
-    /// The certificates to trust for Connect, in place of the public authorities: PEM, PKCS12 or JKS.
+    /// The certificates to trust for Connect, instead of the public CAs: PEM, PKCS12 or JKS.
     #[arg(long, value_name = "FILE", requires = "connect")]
     connect_truststore: Option<PathBuf>,
     /// The password of that file.

@@ -12,7 +12,7 @@ use crate::args::Args;
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Commands to start with", &["dev", "topic", "group", "schema", "config", "why"]),
     ("Commands for applications", &["offset", "txn", "perf", "context"]),
-    ("Commands that serve", &["server", "console", "registry", "mirror"]),
+    ("Commands that run a service", &["server", "console", "registry", "mirror"]),
     (
         "Commands for operators",
         &["health", "cluster", "node", "partition", "tier", "user", "acl", "quota", "kubernetes"],
@@ -22,11 +22,11 @@ const GROUPS: [(&str, &[&str]); 6] = [
 ];
 
 const EXAMPLES: [(&str, &str); 6] = [
-    ("dev", "Start a cluster, then go on in another window"),
+    ("dev", "Start a cluster; run the rest in another terminal"),
     ("topic create hello --partitions 3", "Create a topic"),
     ("topic produce hello --value first", "Write a record"),
     ("topic consume hello --group readers", "Read what this group has not read yet"),
-    ("group describe readers", "Show how far the group is behind"),
+    ("group describe readers", "Show the consumer lag"),
     ("why hello", "Find out what is wrong with the topic"),
 ];
 

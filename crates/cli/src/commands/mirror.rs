@@ -29,7 +29,7 @@ pub enum MirrorCommand {
     Verify(verify::VerifyArgs),
     /// Delete the copy of a partition, and copy it again: all of it, or from a time or an offset. Also mirrors a topic again that was deleted after its cutover.
     Restart(repair::RestartArgs),
-    /// Go on after a batch that is damaged at the source.
+    /// Skip a batch that is corrupt at the source.
     Skip(repair::SkipArgs),
     /// Make copies writable, once they have everything that the source has.
     Stop(stop::StopArgs),

@@ -36,7 +36,7 @@ pub enum PartitionCommand {
     Strays(strays::StraysArgs),
     /// Elect the preferred replicas as leaders.
     Elect(elect::ElectArgs),
-    /// Give up damaged records of which no replica has a sound copy.
+    /// Accept the loss of records that are corrupt on every replica.
     AcceptLoss(accept_loss::AcceptLossArgs),
 }
 

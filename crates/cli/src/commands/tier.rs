@@ -22,7 +22,7 @@ mod verify;
 pub enum TierCommand {
     /// Show which offsets of tiered partitions are on the disks, in the object store, and not uploaded yet.
     Status(status::StatusArgs),
-    /// Read the objects of tiered partitions and compare them with their checksums. Exits with 1 if one is damaged.
+    /// Read the objects of tiered partitions and compare them with their checksums. Exits with 1 if one is corrupt.
     Verify(verify::VerifyArgs),
     /// Copy the records that retention or a trim has deleted from a tiered topic into a new topic.
     Recover(recover::RecoverArgs),

@@ -16,7 +16,7 @@ pub struct RegistryArgs {
     #[arg(long, value_name = "URL")]
     // Parsed later, since an error of the argument parser would repeat the password.
     schema_registry: Option<String>,
-    /// The certificates to trust for the registry, in place of the public authorities: PEM, PKCS12 or JKS.
+    /// The certificates to trust for the registry, instead of the public CAs: PEM, PKCS12 or JKS.
     #[arg(long, value_name = "FILE", requires = "schema_registry")]
     schema_registry_truststore: Option<PathBuf>,
     /// The password of that file.

@@ -25,7 +25,7 @@ pub struct ReplayArgs {
     /// Also send records of aborted transactions, which makes them committed.
     #[arg(long)]
     allow_aborted: bool,
-    /// Send the copy in a letter if its record is deleted. Every producer of the dead-letter topic can forge one.
+    /// If a record is deleted, send its dead letter's copy. Any producer to that topic can forge one.
     #[arg(long)]
     allow_copies: bool,
     /// Only list the records that have not been sent back yet.

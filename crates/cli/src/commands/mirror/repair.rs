@@ -37,7 +37,7 @@ pub struct SkipArgs {
     /// The partition.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: i32,
-    /// Pass all batches before this offset, whether they are damaged or not.
+    /// Skip all batches before this offset, whether they are corrupt or not.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
     #[command(flatten)]

@@ -28,7 +28,7 @@ pub struct AcceptLossArgs {
     /// any running replica can read are kept.
     #[arg(long, value_name = "START..END")]
     offsets: Offsets,
-    /// Only check the request, and show the offsets of which no replica has a sound copy.
+    /// Only check the request, and show the offsets that are corrupt on every replica.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

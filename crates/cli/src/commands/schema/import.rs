@@ -16,7 +16,7 @@ pub struct ImportArgs {
     /// The registry to copy: http://[USER:PASSWORD@]HOST:PORT. It is only read.
     #[arg(value_name = "URL")]
     source: String,
-    /// The certificates to trust for that registry, in place of the public authorities: PEM, PKCS12 or JKS.
+    /// The certificates to trust for that registry, instead of the public CAs: PEM, PKCS12 or JKS.
     #[arg(long, value_name = "FILE")]
     source_truststore: Option<PathBuf>,
     /// The password of that file.
