@@ -15,13 +15,13 @@ from environment variables as the Apache image maps them (`KAFKA_LOG_RETENTION_M
 for `.`, `__` for `_`, `___` for `-`; `CLUSTER_ID` is `klamm.cluster.id`), then from `--override NAME=VALUE`. If a setting
 is given more than once, the last value applies. `klamm server FILE --check` validates the settings without starting the node.
 
-The file may be in UTF-8, UTF-16 or Latin-1, with the line ends of any system. Values are taken literally: quotes are not removed, and
+The file may be in UTF-8, UTF-16 or Latin-1, with any line endings. Values are taken literally: quotes are not removed, and
 variables such as `${HOME}` are not expanded, except for the references of
 [`config.providers`](../operate/tls-and-logins.md#secrets-in-settings). `KLAMM_DATA_DIR` is the default of `log.dirs`;
 the image sets it to `/var/lib/klamm`. Likewise, `KLAMM_OPEN_LISTENERS` is the default of `klamm.open.listeners`. In the
 variable of a Kafka setting, a backslash is an escape as in a file.
 
-All settings of Kafka 4.4 are known here. A node does not start if a setting is misspelt, has an invalid value, or needs a
+Klamm recognizes every Kafka 4.4 setting. A node does not start if a setting is misspelt, has an invalid value, or needs a
 feature that Klamm lacks; the error has the name, the source and the allowed values. An unknown `KAFKA_*` variable is an error only
 if it looks like a misspelt setting; otherwise it gets a warning. Empty variables, and those that Kubernetes creates for
 services, are ignored. `klamm.unknown.settings=warn` turns all errors about unknown names into warnings. Settings that
@@ -30,9 +30,9 @@ Kafka has removed, and those of clients, get a warning that says what replaced t
 The first tables list the settings that have an effect. Those that accept [only their default](#settings-that-accept-only-their-default) and those
 [without an effect](#settings-without-an-effect) follow at the end.
 
-The column **Changes** says when a value can change: *start* means with a restart of the node, *broker* for one broker
-while it runs, *cluster* for one broker or for all while they run. Some that Kafka changes in a running broker need a
-restart here, and an attempt to change them is refused.
+The column **Changes** says when a value can change: *start* needs a restart, *broker* is dynamic per broker,
+and *cluster* is dynamic per broker or cluster-wide. Some settings that are dynamic in Kafka need a
+restart in Klamm, which rejects dynamic changes to them.
 
 ";
 
@@ -55,11 +55,11 @@ pub fn configuration_reference() -> String {
     let used = |table| public(table).filter(|setting| matches!(setting.treatment, Treatment::Used));
     let server =
         |own: bool| used(Table::Server).filter(move |setting| setting.name.starts_with("klamm.") == own);
-    section(&mut text, "Settings of nodes that only Klamm has", Table::Server, server(true));
-    section(&mut text, "Settings of nodes", Table::Server, server(false));
-    section(&mut text, "Settings of topics", Table::Topic, used(Table::Topic));
-    section(&mut text, "Settings of groups", Table::Group, used(Table::Group));
-    let subscriptions = "Settings of subscriptions to clients' metrics";
+    section(&mut text, "Klamm-only broker settings", Table::Server, server(true));
+    section(&mut text, "Broker and controller settings", Table::Server, server(false));
+    section(&mut text, "Topic settings", Table::Topic, used(Table::Topic));
+    section(&mut text, "Group settings", Table::Group, used(Table::Group));
+    let subscriptions = "Client metrics subscription settings";
     section(&mut text, subscriptions, Table::ClientMetrics, used(Table::ClientMetrics));
     reasons(&mut text, UNSUPPORTED, |setting| match setting.treatment {
         Treatment::Unsupported(reason) => Some(reason),

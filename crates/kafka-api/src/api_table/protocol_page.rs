@@ -25,7 +25,7 @@ const CLIENTS: [(&str, &str, &str); 9] = [
 ];
 
 const HEAD: &str = "\
-# Kafka's APIs, and which are served
+# Supported Kafka APIs and versions
 
 The versions of each API that a broker of Kafka 4.4 advertises (*Kafka*), those that this broker advertises (*here*),
 and the tests that use them. This page is generated: a test of `crates/kafka-api` compares it with the table of handlers and
