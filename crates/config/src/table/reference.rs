@@ -55,8 +55,8 @@ pub fn configuration_reference() -> String {
     let used = |table| public(table).filter(|setting| matches!(setting.treatment, Treatment::Used));
     let server =
         |own: bool| used(Table::Server).filter(move |setting| setting.name.starts_with("klamm.") == own);
-    section(&mut text, "Klamm-only broker settings", Table::Server, server(true));
-    section(&mut text, "Broker and controller settings", Table::Server, server(false));
+    section(&mut text, "Klamm-only node settings", Table::Server, server(true));
+    section(&mut text, "Node settings", Table::Server, server(false));
     section(&mut text, "Topic settings", Table::Topic, used(Table::Topic));
     section(&mut text, "Group settings", Table::Group, used(Table::Group));
     let subscriptions = "Client metrics subscription settings";
