@@ -32,10 +32,10 @@ pub(crate) struct RegistryArgs {
     /// Listen on an address that other machines can reach, although --login or --keystore is missing.
     #[arg(long)]
     allow_remote: bool,
-    /// Serve /metrics, /livez and /readyz at this address, without a login.
+    /// Serve /metrics, /livez and /readyz at this address, without authentication.
     #[arg(long, value_name = "HOST:PORT")]
     admin: Option<String>,
-    /// Append logins, denials and changes to this file, one JSON object per line.
+    /// Append audit events to this file, one JSON object per line.
     #[arg(long, value_name = "FILE")]
     audit_log: Option<PathBuf>,
 }

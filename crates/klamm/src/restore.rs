@@ -29,7 +29,7 @@ pub(crate) struct RestoreArgs {
     /// The ids of the new cluster's brokers, over which the replicas are spread. Default: each replica stays on its id.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     brokers: Vec<i32>,
-    /// The backup to use, if the newest is damaged or of another history. With --at, the last one that may be used.
+    /// The backup to use, if the newest is corrupt or of another history. With --at, the last one that may be used.
     /// Both options lift retention limits that would delete restored records within an hour.
     #[arg(long, value_name = "KEY")]
     backup: Option<String>,

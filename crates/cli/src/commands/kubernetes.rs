@@ -46,7 +46,7 @@ pub struct SecretsArgs {
     /// A Secret with tls.crt, tls.key and ca.crt. The certificate is issued again if it lacks a host, and keeps its other hosts.
     #[arg(long, value_name = "SECRET", value_parser = name, requires_all = ["authority", "host"])]
     certificate: Option<String>,
-    /// The Secret with the authority that signs the certificate.
+    /// The Secret with the CA that signs the certificate.
     #[arg(long, value_name = "SECRET", value_parser = name, requires = "certificate")]
     authority: Option<String>,
     /// A name or an IP address for the certificate; may be repeated.

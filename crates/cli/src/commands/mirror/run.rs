@@ -25,7 +25,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Any number of copiers may run at once, and each may be killed at any time.
 #[derive(Debug, clap::Args)]
 pub struct RunArgs {
-    /// The properties of the source: bootstrap.servers, TLS and login, and the patterns of what to copy.
+    /// The properties of the source: bootstrap.servers, TLS and SASL, and the patterns of what to copy.
     #[arg(long, value_name = "FILE")]
     mirror_config: PathBuf,
     /// Only list what would be copied, and what would not carry over. Exits with 1 if a selected
@@ -35,7 +35,7 @@ pub struct RunArgs {
     /// Read at most this many bytes per second from the source; K, M and G are powers of 1024.
     #[arg(long, value_name = "BYTES", value_parser = rate, conflicts_with = "dry_run")]
     rate_limit: Option<u64>,
-    /// Serve /metrics, /livez and /readyz at this address, without a login.
+    /// Serve /metrics, /livez and /readyz at this address, without authentication.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "dry_run")]
     pub(super) admin: Option<String>,
     #[command(flatten)]

@@ -24,7 +24,7 @@ const SETTING: &str = "klamm.log.accepted.losses";
 pub struct AcceptLossArgs {
     /// The partition, such as orders-0.
     partition: PartitionArg,
-    /// The damaged offsets as `klamm cluster health` shows them, such as 100..120; the end is exclusive. Records that
+    /// The corrupt offsets as `klamm cluster health` shows them, such as 100..120; the end is exclusive. Records that
     /// any running replica can read are kept.
     #[arg(long, value_name = "START..END")]
     offsets: Offsets,

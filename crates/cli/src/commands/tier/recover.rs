@@ -44,7 +44,7 @@ pub struct RecoverArgs {
     /// Only show which offsets would come back.
     #[arg(long)]
     dry_run: bool,
-    /// Leave out the records in damaged objects, instead of stopping there.
+    /// Skip the records in corrupt objects instead of stopping.
     #[arg(long)]
     skip_damaged: bool,
     #[command(flatten)]
