@@ -57,7 +57,7 @@ const STREAM_ERRORS_MAX: usize = 1_024;
 
 /// The server could not be set up.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot serve calls of other nodes")]
+#[error("cannot serve inter-node requests")]
 pub struct ServeError(#[from] tonic::transport::Error);
 
 /// Serves `routes` on the connections of `incoming`, until `shutdown` completes or `incoming` ends. Then waits until

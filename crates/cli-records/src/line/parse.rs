@@ -44,7 +44,7 @@ pub enum LineError {
     )]
     UnknownField(String),
     /// The object has no value, not even `null`.
-    #[error("has no field \"value\"; null is a value, too")]
+    #[error("has no field \"value\"; use null for a tombstone")]
     NoValue,
     /// The object describes a key that it does not have.
     #[error("has the field {0:?}, but no field \"key\"")]

@@ -42,7 +42,7 @@ pub enum ReassignmentError {
     #[error("broker {broker} cannot get a replica: it is unknown, listed twice, cordoned or being drained")]
     BadReplica { broker: BrokerId },
     /// `INVALID_REPLICATION_FACTOR`: the request does not allow a change of the number of replicas (KIP-860).
-    #[error("the partition has {current} replicas and would get {wanted}")]
+    #[error("the reassignment would change the replication factor from {current} to {wanted}")]
     ReplicationFactorChange {
         /// The current number, without replicas being added.
         current: usize,

@@ -177,7 +177,7 @@ pub enum Problem {
         found: Offset,
     },
     /// An entry of the time index gives another timestamp than the largest up to its offset.
-    #[error("the entry says that the largest timestamp so far is {entry}, but that is {found}")]
+    #[error("the entry has max timestamp {entry}, but the segment has {found} up to that offset")]
     TimeEntryWrong {
         entry: Timestamp,
         /// The largest of the batches up to the entry's offset.

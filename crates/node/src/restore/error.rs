@@ -35,7 +35,7 @@ pub enum RestoreError {
     /// `times` are those of the oldest and the newest backup, for the caller to show.
     #[error("no backup was made at or before the time of --at")]
     TooEarly { times: Option<(Timestamp, Timestamp)> },
-    #[error("cannot use --from: for that store, {0}. --from-config gives it settings of its own")]
+    #[error("cannot use --from: for that store, {0}. Pass its settings with --from-config")]
     Source(SettingProblem),
     #[error(
         "--from and klamm.remote.url name the same store, or one lies within the other; give this node another prefix"
