@@ -142,7 +142,7 @@ impl Failure {
                 "Your user has no right to do this. An administrator can grant it with klamm acl."
             }
             Self::Registry(RequestError::Rejected { status: 401, .. }) => {
-                "Your own login is sent only to a registry on the host of a broker, and to another machine only by TLS."
+                "Your credentials are sent only to a registry on a broker's host, and to another machine only over TLS."
             }
             Self::Registry(_) | Self::Discovery(_) => {
                 "The console uses the registry that the brokers serve, or the one that --schema-registry names."

@@ -107,7 +107,7 @@ pub enum ConsoleError {
     Listen { listen: SocketAddr, source: io::Error },
     #[error("the console cannot open the audit log {}: {source}", path.display())]
     AuditLog { path: PathBuf, source: io::Error },
-    #[error("the console cannot use the login for its charts: {problem}")]
+    #[error("the console cannot use the credentials for its charts: {problem}")]
     ChartsConfig { problem: String },
 }
 

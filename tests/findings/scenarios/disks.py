@@ -103,7 +103,7 @@ def a_demoted_disk_returns_to_service(cluster: Cluster) -> None:
     disk = freeze_last_disk(cluster, 3, TWO_DISKS)
     demoted = cluster.expect("disk-demoted")
     cluster.write("orders")
-    demoted.follow({"end what blocks": disk.thaw}, when="is sound")
+    demoted.follow({"end what blocks": disk.thaw}, when="is healthy")
 
 
 @scenario("disk-demoted")

@@ -92,7 +92,7 @@ def a_broker_gets_its_login_for_the_schemas(cluster: Cluster) -> None:
     cluster.klamm(f"schema register cents-value - --type avro {registry}", stdin='"int"')
     cluster.klamm("topic create cents -c confluent.value.schema.validation=true")
     producer = cluster.spawn(f"topic produce cents --schema --value 42 --timeout 120 {registry}")
-    acts = {"needs a login": lambda: login.write_text(right), "Restart": cluster.nodes[1].restart}
+    acts = {"needs credentials": lambda: login.write_text(right), "Restart": cluster.nodes[1].restart}
     cluster.expect("schemas-unreadable").follow(acts)
     assert producer.wait() == 0
     assert cluster.klamm(f"topic consume cents {registry}") == "42\n"

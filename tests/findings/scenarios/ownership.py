@@ -60,7 +60,7 @@ def a_cluster_that_has_lost_its_store_to_a_restore_gets_another_prefix(cluster: 
         "copy all objects": lambda: cluster.shell("cp -r store new", check=False),
         "put the new prefix": lambda: use_store(cluster, cluster.path / "new"),
     }
-    finding.follow(acts, when="is to run too")
+    finding.follow(acts, when="both clusters must run")
     wait_for_backup(cluster)
 
 
@@ -72,7 +72,7 @@ def a_new_cluster_with_the_url_of_another_gets_its_own(cluster: Cluster) -> None
     second.nodes[1].start()
     finding = second.expect("backup-late", saying="belongs to another cluster")
     acts = {"has ever uploaded": lambda: None, "put the new prefix": lambda: use_store(second, second.store)}
-    finding.follow(acts, when="is to run too")
+    finding.follow(acts, when="both clusters must run")
     second.check()
 
 
@@ -81,7 +81,7 @@ def a_store_is_taken_back_from_a_mistaken_restore(cluster: Cluster) -> None:
     twin = start_restored_twin(cluster)
     finding = cluster.expect("backup-late", saying="belongs to another cluster")
     cluster.write("orders")
-    finding.follow({"stop any other": twin.nodes[1].stop}, when="to own the store")
+    finding.follow({"stop any other": twin.nodes[1].stop}, when="take over the object store")
     wait_for_backup(cluster)
 
 

@@ -343,7 +343,7 @@ async fn faults_are_explained(anna: &User<'_>, cluster: &Cluster, worker: &Worke
     let plain = Worker::start(None).await;
     for (url, text) in [
         (format!("http://{LOGIN}@127.0.0.1:{silent_port}"), "does not answer: "),
-        (format!("http://console:wrong@{}", plain.address), "does not accept the console&#39;s login"),
+        (format!("http://console:wrong@{}", plain.address), "does not accept the console&#39;s credentials"),
         (format!("https://{LOGIN}@{}", worker.address), "certificate"),
     ] {
         let options = ConsoleOptions::open(cluster.bootstrap(), ([127, 0, 0, 1], 0).into());

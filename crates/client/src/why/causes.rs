@@ -193,7 +193,7 @@ fn of_dir(
             vec![format!("{} of {} MiB are free, and at least {needed} must be", free >> 20, total >> 20)];
         let advice = store_fault.map_or(
             "",
-            |_| "records stay on the disk until the object store has them, so mend the store first",
+            |_| "records stay on the disk until the object store has them, so fix object storage first",
         );
         let remedies = disks::for_full(facts, id, store_fault.is_some());
         Finding { evidence, remedies, ..finding.advising(advice).on(id) }

@@ -80,8 +80,8 @@ fn remedies_of_failure((mirror, one): &Mirrored<'_>) -> Vec<Remedy> {
             ]
         }
         Some("damaged") => vec![
-            Remedy::when("the source has a sound replica").act("make that replica the source's leader"),
-            Remedy::when("it has none").run(repair("skip")).costing("the damaged batch is not copied"),
+            Remedy::when("the source has a healthy replica").act("make that replica the source's leader"),
+            Remedy::when("it has none").run(repair("skip")).costing("the corrupt batch is not copied"),
         ],
         _ => vec![Remedy::new().act("do what the reason says; the copier tries again by itself")],
     }

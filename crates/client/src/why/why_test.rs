@@ -281,7 +281,7 @@ fn a_store_that_is_away_comes_before_the_disks_that_it_fills() {
     alarm(&mut facts, 3, "tiering-fails", "has failed to upload records of t-0");
     assert_eq!(codes(&facts), ["tiering-fails", "disk-full"]);
     let advice = facts.findings()[1].advice_text();
-    assert!(advice.contains("mend the store first") && !advice.contains("retention"), "{advice}");
+    assert!(advice.contains("fix object storage first") && !advice.contains("retention"), "{advice}");
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub(crate) enum ConnectError {
     Unreachable { url: String, reason: String },
     #[error("the Connect workers are rebalancing or starting: {message}")]
     Rebalancing { message: String },
-    #[error("the Connect worker at {url} does not accept the console's login")]
+    #[error("the Connect worker at {url} does not accept the console's credentials")]
     Login { url: String },
     #[error("Connect rejected the request: {message}")]
     Rejected { status: u16, message: String },

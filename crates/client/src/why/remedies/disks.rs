@@ -58,7 +58,7 @@ pub(in crate::why) fn for_full(facts: &Facts, id: BrokerId, do_uploads_fail: boo
                 "klamm topic alter TOPIC -c retention.bytes=BYTES",
             )
             .costing(
-                "it deletes all but the newest BYTES of each partition, on all brokers and in the store",
+                "it deletes all but the newest BYTES of each partition, on all brokers and in object storage",
             ),
         ]);
     }
@@ -67,7 +67,7 @@ pub(in crate::why) fn for_full(facts: &Facts, id: BrokerId, do_uploads_fail: boo
 
 pub(super) fn for_demoted(id: BrokerId) -> Vec<Remedy> {
     vec![
-        Remedy::when("the device is sound")
+        Remedy::when("the device is healthy")
             .act(format!("unless it has passed, {UNBLOCK}"))
             .run("klamm cluster health --wait 2000  # the disk's probation takes 1 to 32 minutes"),
         replacing("the disk is demoted again and again", id, "the path in the message").run(AWAIT_HEALTH),

@@ -10,8 +10,8 @@ use crate::why::{AWAIT_HEALTH, Remedy};
 const CLAIM: &str = "klamm tier claim";
 const TURN_OFF: &str = "-c remote.storage.enable=false -c remote.log.delete.on.disable=true";
 const TURN_ON: &str = "-c remote.storage.enable=true --unset remote.log.delete.on.disable";
-const RESTORE_ACCESS: &str = "restore the access to the store: the klamm.remote.* settings, the route or mount, and the \
-                              rights to put, get, list and delete. `klamm server FILE --check` on a broker tries them";
+const RESTORE_ACCESS: &str = "restore the access to object storage: the klamm.remote.* settings, the route or mount, and the \
+                              put, get, list and delete permissions. Test with `klamm server FILE --check` on a broker";
 
 pub(super) fn for_failing_calls() -> Vec<Remedy> {
     vec![Remedy::new().act(RESTORE_ACCESS).run(AWAIT_HEALTH)]
@@ -25,7 +25,7 @@ pub(super) fn for_failing_deletions() -> Vec<Remedy> {
 pub(super) fn for_broker_without_store(broker: BrokerId) -> Vec<Remedy> {
     let remedy = Remedy::new()
         .act(format!("give broker {broker} the klamm.remote.* settings, mounts and routes of the others"))
-        .act("if it has uploaded records to a place of its own, copy these objects into the common store")
+        .act("if it has uploaded records to a place of its own, copy these objects into the shared object store")
         .act(format!("restart node {broker}"));
     vec![remedy.run(AWAIT_HEALTH)]
 }
@@ -36,13 +36,13 @@ pub(super) fn for_store_not_owned() -> Vec<Remedy> {
         Remedy::when("klamm.remote.url is wrong, or its file system is not mounted")
             .act("correct the URL or the mount, and restart the nodes one by one")
             .run(AWAIT_HEALTH),
-        Remedy::when("another cluster is to keep the store, and this one is to run too")
+        Remedy::when("another cluster should keep the object store, and both clusters must run")
             .act("if this cluster has ever uploaded records, copy all objects to a new prefix")
             .act("put the new prefix into klamm.remote.url on all nodes, and restart them one by one")
             .run(CLAIM)
             .run(AWAIT_HEALTH),
-        restore("this cluster has started on empty disks in place of the store's owner"),
-        claim("this cluster is to own the store as it is"),
+        restore("this cluster has started on empty disks in place of the object store's owner"),
+        claim("this cluster should take over the object store as it is"),
     ]
 }
 
@@ -59,7 +59,7 @@ pub(super) fn for_contested_store() -> Vec<Remedy> {
 /// This comes last among the choices, because it deletes the backups that a restore would need.
 fn claim(condition: &str) -> Remedy {
     Remedy::when(condition)
-        .act("stop any other cluster that uses the store")
+        .act("stop any other cluster that uses the object store")
         .run(CLAIM)
         .costing("it loses the objects and backups that only another cluster or history needs; the command lists them, and asks")
 }
@@ -70,14 +70,14 @@ fn restore(condition: &str) -> Remedy {
         .run("klamm restore --config FILE")
         .act("start all nodes")
         .run(AWAIT_HEALTH)
-        .costing("it loses all records that the owner of the store has not uploaded; they stay only in the moved directories")
+        .costing("it loses all records that the object store's owner has not uploaded; they stay only in the moved directories")
 }
 
 pub(super) fn for_waiting_leaders(alarms: &[(BrokerId, &BrokerAlarm)]) -> Vec<Remedy> {
     let topics = topics(alarms);
     vec![
         Remedy::when("the leader is reading the records").run(AWAIT_HEALTH),
-        Remedy::when("the message has an error of the store").act(RESTORE_ACCESS).run(AWAIT_HEALTH),
+        Remedy::when("the message has an error from object storage").act(RESTORE_ACCESS).run(AWAIT_HEALTH),
         Remedy::when("an object is missing, and you have a copy")
             .act("put the object back")
             .run(AWAIT_HEALTH),

@@ -26,14 +26,14 @@ pub(super) fn remedies(code: AlarmCode, alarms: &[(BrokerId, &BrokerAlarm)]) -> 
         AlarmCode::TieredGap => object_store::for_gap(broker, alarms),
         AlarmCode::UploadsLate => for_late_work(
             command,
-            "see whether `klamm tier status` shows less and less to upload; if not, add bandwidth to the store or a broker",
+            "check that the upload backlog in `klamm tier status` shrinks; if not, add object storage bandwidth or a broker",
         ),
         AlarmCode::DeletionOverdue => for_late_work(command, "remove the cause at the end of the message"),
         AlarmCode::DefaultsDiffer => vec![
             with_commands(Remedy::when("you want to end the difference without a restart"), alarms),
             Remedy::when("a file is wrong, or you are changing the files")
                 .act("put the value that you want into the files of all nodes, and restart the changed ones one by one")
-                .costing("a value that keeps less deletes records once all brokers have it"),
+                .costing("a value that retains less data deletes records once all brokers have it"),
         ],
         AlarmCode::DefaultsNotApplied => vec![
             with_commands(Remedy::when("you want the value that keeps more, or are not sure"), alarms),
@@ -53,7 +53,7 @@ pub(super) fn remedies(code: AlarmCode, alarms: &[(BrokerId, &BrokerAlarm)]) -> 
                 .run(AWAIT_HEALTH),
         ],
         AlarmCode::SchemasUnreadable => by_hand(
-            "let the broker read the registry's topic: klamm.registry.client.config needs a login with Read on it. \
+            "let the broker read the registry's topic: klamm.registry.client.config needs credentials with Read on it. \
              Restart the node if you change that file",
         ),
         AlarmCode::VoterMissing => for_missing_voters(alarms),

@@ -115,7 +115,7 @@ fn for_no_sound_copy(alarms: &Alarms<'_>) -> Vec<Remedy> {
         .act(format!("stop node {broker}"))
         .act(format!(
             "copy its directory of {directory} to a safe place. In the backup, find the .log file with the highest number \
-             that is not above the first damaged offset; SEGMENT_FILE has the same name on the node"
+             that is not above the first corrupt offset; SEGMENT_FILE has the same name on the node"
         ))
         .run("dd if=BACKUP_FILE of=SEGMENT_FILE conv=notrunc,fsync  # unlike cp, this keeps newer records")
         .act(format!("start node {broker}"));
@@ -216,7 +216,7 @@ fn for_failing_compaction(alarms: &Alarms<'_>) -> Vec<Remedy> {
             Remedy::when("the settings have log.cleaner.enable=false").act("remove log.cleaner.enable from them").act(restart(alarms)),
         ],
         Some(at) => vec![
-            Remedy::when("the message names an error of the disk").act("correct that error; a pass needs room for one more segment"),
+            Remedy::when("the message names a disk error").act("correct that error; a pass needs room for one more segment"),
             Remedy::when("it names a transaction").act(format!("do what `klamm why {at}` says about the transaction")),
             Remedy::when("it names an offset that is only in the object store")
                 .costing("topics without a cleanup.policy of their own get `delete`, so their retention deletes records")

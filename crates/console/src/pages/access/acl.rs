@@ -165,7 +165,7 @@ impl RemoveAcls {
             let name = fields.get("name").to_owned();
             Some(Resource(ResourcePattern { resource: ResourceType::from_name(resource)?, pattern, name }))
         };
-        let damaged = || Failure::form("Resource", "this address is damaged: choose the ACL in the list");
+        let damaged = || Failure::form("Resource", "this URL is malformed: choose the ACL in the list");
         if fields.given("type").is_none() && (fields.has("pattern") || fields.has("name")) {
             return Err(damaged());
         }

@@ -247,7 +247,7 @@ impl Draft {
 }
 
 fn damaged() -> Failure {
-    Failure::form("Source", "this form is damaged: open it again")
+    Failure::form("Source", "the form data is invalid: open it again")
 }
 
 /// Browsers send every line end as two characters.

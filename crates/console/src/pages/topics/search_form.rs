@@ -194,7 +194,7 @@ impl SearchForm {
             Some((PartitionId(partition.parse().ok()?), Offset(offset.parse().ok()?)))
         };
         let places: Option<BTreeMap<_, _>> = self.next.split(',').map(read).collect();
-        places.map(Some).ok_or_else(|| Failure::form("Go on", "this address is damaged: search again"))
+        places.map(Some).ok_or_else(|| Failure::form("Go on", "this URL is malformed: search again"))
     }
 }
 
