@@ -128,7 +128,7 @@ pub(crate) struct HealthArgs {
 pub(crate) struct ConsoleArgs {
     #[command(flatten)]
     pub(crate) cluster: klamm_cli::ClusterArgs,
-    /// Require a login as a user of the cluster. The cluster's ACLs then decide what each user may see and do.
+    /// Require authentication as a cluster user. The cluster's ACLs then decide what each user may see and do.
     #[arg(long, group = "logins")]
     pub(crate) login: bool,
     /// Single sign-on: log in to the cluster with the token that an OAuth proxy puts into this HTTP header, such as
@@ -142,8 +142,8 @@ pub(crate) struct ConsoleArgs {
     /// log out.
     #[arg(long, value_name = "URL", requires = "token_header")]
     pub(crate) logout_url: Option<String>,
-    /// A Kafka client properties file with a login of the console's own, by which it samples the charts from its
-    /// start. Without it, the charts of each user begin at the login.
+    /// A Kafka client properties file with the console's own credentials, used to collect chart history from its
+    /// start. Without it, each user's charts begin when they log in.
     #[arg(long, value_name = "FILE", requires = "logins")]
     pub(crate) charts_config: Option<PathBuf>,
     /// The name of the cluster on every page, such as production. Default: its id.
@@ -164,7 +164,7 @@ pub(crate) struct ConsoleArgs {
     /// The address to listen on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080", value_parser = socket_address)]
     pub(crate) listen: SocketAddr,
-    /// Listen on an address that other machines can reach, without a login: for a container whose port is published on
+    /// Listen on a non-loopback address without authentication: for a container whose port is published on
     /// 127.0.0.1 only. Everyone who can connect to the port can do everything.
     #[arg(long)]
     pub(crate) allow_remote: bool,

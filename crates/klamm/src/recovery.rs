@@ -19,7 +19,7 @@ pub(crate) enum MetadataCommand {
         #[arg(value_name = "BACKUP")]
         backup: PathBuf,
     },
-    /// Set a user's password without a login, with the credentials of this node. Most controllers must run.
+    /// Set a user's password with this node's credentials instead of a user's. A majority of controllers must be up.
     ResetPassword {
         #[command(flatten)]
         node: NodeArgs,

@@ -20,7 +20,7 @@ pub(crate) struct RegistryArgs {
     /// The topic with the schemas. It is created with the first change.
     #[arg(long, value_name = "NAME", default_value = RegistryOptions::TOPIC)]
     topic: String,
-    /// Require a login as a user of the cluster. The cluster's ACLs then decide what each user may read and change.
+    /// Require authentication as a cluster user. The cluster's ACLs then decide what each user may read and change.
     #[arg(long)]
     login: bool,
     /// Serve HTTPS with the key and the certificate in this file: PEM, PKCS12 or JKS.

@@ -21,7 +21,7 @@ mod verify;
 /// What can be done with a mirror.
 #[derive(Debug, Subcommand)]
 pub enum MirrorCommand {
-    /// Copy records, topics, settings, ACLs, quotas and groups' offsets into this cluster, until it is ended.
+    /// Copy records, topics, settings, ACLs, quotas and committed offsets into this cluster, until terminated.
     Run(run::RunArgs),
     /// Show the lag of each partition, and what is not copied. Exits with 1 if a topic, group or ACL cannot be copied.
     Status(status::StatusArgs),
@@ -31,9 +31,9 @@ pub enum MirrorCommand {
     Restart(repair::RestartArgs),
     /// Skip a batch that is corrupt at the source.
     Skip(repair::SkipArgs),
-    /// Make copies writable, once they have everything that the source has.
+    /// Cut over: make mirrored topics writable, once they have caught up with the source.
     Stop(stop::StopArgs),
-    /// Send to the source what was written here since the stop, exactly once, and place the groups there.
+    /// Fail back: copy records written since the cutover to the source, exactly once, and set group offsets there.
     Back(back::BackArgs),
 }
 
