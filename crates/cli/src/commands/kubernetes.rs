@@ -29,7 +29,7 @@ pub enum KubernetesCommand {
     Check(Box<check::CheckArgs>),
     /// Create the passwords and the certificate that are missing in the pod's namespace.
     Secrets(SecretsArgs),
-    /// Wait until the cluster can do without this pod. If the pod is scaled away, move its replicas first.
+    /// Wait until this pod can stop safely. On a scale-down, move its replicas first.
     PreStop(Box<pre_stop::PreStopArgs>),
     /// Hold a rollout while its newest pod cannot start, and keep the Services connected to their pods.
     Guard(guard::GuardArgs),

@@ -19,14 +19,14 @@ pub enum LogCommand {
     /// shown at its position. Offsets are absolute, positions and sizes are in bytes, timestamps in milliseconds
     /// since 1970 (UTC).
     ///
-    /// Exit codes: 0 done; 1 a file is damaged or cannot be read; 2 wrong usage.
+    /// Exit codes: 0 done; 1 a file is corrupt or cannot be read; 2 wrong usage.
     Dump(dump::DumpArgs),
     /// Check the files of a partition, or of all partitions in a log directory, against each other.
     ///
     /// Reads every byte: checksums, records, offsets, epochs, index entries, producer snapshots, checkpoints. Nothing
     /// is changed. The broker should be stopped; the newest writes of a running one may look torn.
     ///
-    /// Exit codes: 0 no damage; 1 damage, or something cannot be read; 2 wrong usage.
+    /// Exit codes: 0 no corruption; 1 corruption, or something cannot be read; 2 wrong usage.
     Verify(verify::VerifyArgs),
 }
 

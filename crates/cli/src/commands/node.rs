@@ -24,7 +24,7 @@ pub enum NodeCommand {
     Add(add::AddArgs),
     /// Move all replicas off a broker, and place no new ones on it.
     Drain(leave::LeaveArgs),
-    /// Drain a node and remove it from the voters. The cluster unregisters it when it is stopped.
+    /// Decommission a node: drain it and remove it from the voters. The cluster unregisters it when it is stopped.
     Remove(leave::LeaveArgs),
     /// Remove a node, and move its replicas to a new one.
     Replace(leave::ReplaceArgs),

@@ -24,7 +24,7 @@ pub enum TierCommand {
     Status(status::StatusArgs),
     /// Read the objects of tiered partitions and compare them with their checksums. Exits with 1 if one is corrupt.
     Verify(verify::VerifyArgs),
-    /// Copy the records that retention or a trim has deleted from a tiered topic into a new topic.
+    /// Recover records that retention or a trim deleted from a tiered topic, into a new topic.
     Recover(recover::RecoverArgs),
     /// Make this cluster the only owner of its object store. Shows what it would then delete, and asks.
     Claim(claim::ClaimArgs),

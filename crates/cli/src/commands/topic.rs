@@ -37,7 +37,7 @@ pub enum TopicCommand {
     Alter(alter::AlterArgs),
     /// Add partitions to a topic.
     AddPartitions(add_partitions::AddPartitionsArgs),
-    /// Delete topics with all their records. By default they can come back for a day, if the disks have room.
+    /// Delete topics with all their records. By default they can be restored for a day, if the disks have room.
     Delete(delete::DeleteArgs),
     /// Bring a deleted topic back, with its records and settings.
     Undelete(undelete::UndeleteArgs),

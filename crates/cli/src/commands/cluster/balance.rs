@@ -20,7 +20,7 @@ pub struct BalanceArgs {
     /// Also move replicas that were placed by hand, now and later.
     #[arg(long)]
     all: bool,
-    /// End a balancing that was requested. Unless the planner is on, that cancels its moves.
+    /// Cancel a requested rebalance. Unless the planner is on, that cancels its moves.
     #[arg(long, conflicts_with_all = ["all", "dry_run"])]
     cancel: bool,
     #[command(flatten)]

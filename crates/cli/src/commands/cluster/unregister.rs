@@ -16,7 +16,7 @@ pub struct UnregisterArgs {
     /// The broker id.
     #[arg(value_name = "BROKER", value_parser = clap::value_parser!(i32).range(0..))]
     broker: i32,
-    /// Also if the broker is active or has replicas. Its replicas stay assigned to it, and leave their in-sync sets.
+    /// Also if the broker is active or has replicas. Its replicas stay assigned to it, and drop out of the ISR.
     #[arg(long)]
     force: bool,
     /// Only check that the broker can be unregistered.

@@ -22,7 +22,7 @@ use crate::session::{ConnectArgs, FormatArgs};
 /// run it again.
 #[derive(Debug, clap::Args)]
 pub struct BackArgs {
-    /// The topics. Of one that is still mirrored, only the groups go back.
+    /// The topics. For a topic that is still mirrored, only group offsets are copied back.
     #[arg(value_name = "TOPIC", value_parser = TopicName::new, required_unless_present = "all")]
     topics: Vec<TopicName>,
     /// All topics that the file selects.

@@ -37,7 +37,7 @@ pub struct StopArgs {
     /// How many seconds the source must have had no new record.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, conflicts_with = "force")]
     quiet_seconds: u16,
-    /// Stop although the mirror's user may not see all groups, ACLs or topic settings.
+    /// Stop even if the mirror's user cannot see all groups, ACLs or topic settings.
     #[arg(long, conflicts_with = "force")]
     allow_unknown: bool,
     /// Only check that the topics could be stopped, or show what --force would lose.

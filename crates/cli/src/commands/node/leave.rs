@@ -45,7 +45,7 @@ pub struct ReplaceArgs {
     /// The id of the old node.
     #[arg(value_name = "OLD", value_parser = node_id)]
     old: BrokerId,
-    /// The id of the new node, which must run.
+    /// The id of the new node, which must be running.
     #[arg(value_name = "NEW", value_parser = node_id)]
     new: BrokerId,
     /// Make the new node a voter first; the other controllers reach its controller listener at this address.

@@ -42,7 +42,7 @@ pub struct MoveDirArgs {
     /// The broker.
     #[arg(long, value_name = "ID")]
     broker: i32,
-    /// One of its log directories, as written in log.dirs. A replica's current one cancels its move.
+    /// One of its log directories, as written in log.dirs. Naming its current directory cancels a move.
     #[arg(long, value_name = "DIR")]
     to: String,
     /// Wait until all moves are complete.

@@ -20,7 +20,7 @@ pub(super) struct TargetArgs {
     /// The replication factor for --create; the brokers' default if not given.
     #[arg(long, value_name = "N", requires = "create", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// How many threads this program uses.
+    /// The number of client threads.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: u16,
     #[command(flatten)]

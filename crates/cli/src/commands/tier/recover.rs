@@ -41,7 +41,7 @@ pub struct RecoverArgs {
     /// skipped records since.
     #[arg(long, value_name = "TIME", value_parser = time)]
     deleted_at: Option<Timestamp>,
-    /// Only show which offsets would come back.
+    /// Only show which offsets would be recovered.
     #[arg(long)]
     dry_run: bool,
     /// Skip the records in corrupt objects instead of stopping.

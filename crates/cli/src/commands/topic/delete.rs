@@ -22,7 +22,7 @@ pub struct DeleteArgs {
     /// Names of the topics.
     #[arg(required = true, value_name = "NAME")]
     pub(super) names: Vec<String>,
-    /// Erase at once, so that the topics cannot come back. A topic that is already deleted needs --id.
+    /// Erase at once, so that the topics cannot be restored. A topic that is already deleted needs --id.
     #[arg(long)]
     pub(super) permanently: bool,
     /// Erase only the topic with this id, which `klamm topic list --deleted` shows.

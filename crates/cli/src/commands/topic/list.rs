@@ -17,7 +17,7 @@ pub struct ListArgs {
     /// Leave out internal topics.
     #[arg(long)]
     exclude_internal: bool,
-    /// List the deleted topics that can come back, oldest first.
+    /// List the deleted topics that can be restored, oldest first.
     #[arg(long, conflicts_with = "exclude_internal")]
     deleted: bool,
     #[command(flatten)]

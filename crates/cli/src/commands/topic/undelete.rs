@@ -41,7 +41,7 @@ pub struct UndeleteArgs {
     /// Do not bring back the ACLs that were removed with the topic.
     #[arg(long)]
     keep_acls: bool,
-    /// Only say what would come back.
+    /// Only show what would be restored.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
