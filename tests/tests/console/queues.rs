@@ -101,7 +101,7 @@ async fn send_dead_letters_back(browser: &Browser, member: &mut ShareMember) {
     assert!(!page.contains("value=\"jobs-0:3\""), "{page}");
     for report in ["1 record sent back", "0 records sent back"] {
         let page = send(&[("all", "on"), ("last", "dlq.jobs-0:2")]).await;
-        assert!(page.contains(report) && page.contains("No dead letter waits"), "{page}");
+        assert!(page.contains(report) && page.contains("No dead letters to replay"), "{page}");
     }
     assert_eq!(member.acquire().await.unwrap(), [(4, 6, 1)]);
 }

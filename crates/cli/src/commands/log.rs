@@ -15,8 +15,8 @@ mod verify;
 pub enum LogCommand {
     /// Show the content of files: batches, records, index entries, checkpoints.
     ///
-    /// The kind of a file is derived from its name, so do not rename it. Large files are read in parts, and damage is
-    /// shown at its position. Offsets are absolute, positions and sizes are in bytes, timestamps in milliseconds
+    /// The kind of a file is derived from its name, so do not rename it. Large files are read in parts, and corruption
+    /// is shown at its position. Offsets are absolute, positions and sizes are in bytes, timestamps in milliseconds
     /// since 1970 (UTC).
     ///
     /// Exit codes: 0 done; 1 a file is corrupt or cannot be read; 2 wrong usage.
