@@ -54,19 +54,19 @@ fn digits(number: &str) -> String {
 }
 
 /// Returns `edited` with the text of `original` wherever a tool such as `jq` has only reformatted or rounded
-/// it. Without a real edit, the result is exactly `original`.
-pub(crate) fn merge(edited: &[u8], original: &[u8], warnings: &mut Vec<String>) -> Vec<u8> {
-    merge_at(0, edited, original, warnings)
+/// it. Without a real edit, the result is exactly `original`. Sets `rounded` if a number may have been rounded.
+pub(crate) fn merge(edited: &[u8], original: &[u8], rounded: &mut bool) -> Vec<u8> {
+    merge_at(0, edited, original, rounded)
 }
 
-fn merge_at(depth: usize, edited: &[u8], original: &[u8], warnings: &mut Vec<String>) -> Vec<u8> {
+fn merge_at(depth: usize, edited: &[u8], original: &[u8], rounded: &mut bool) -> Vec<u8> {
     if edited == original || depth > DEPTH_MAX {
         return edited.to_vec();
     }
     let mut are_children_same = true;
     let mut child = |new: &[u8], old: Option<&&[u8]>| {
         let old = old.copied().unwrap_or_default();
-        let merged = merge_at(depth + 1, new, old, warnings);
+        let merged = merge_at(depth + 1, new, old, rounded);
         are_children_same &= merged == old;
         merged
     };
@@ -80,17 +80,16 @@ fn merge_at(depth: usize, edited: &[u8], original: &[u8], warnings: &mut Vec<Str
         // After an insertion or a removal, an index means another item.
         let old_at = |at| old.get(at).filter(|_| new.len() == old.len());
         let parts = Vec::from_iter(new.iter().enumerate().map(|(at, text)| child(text, old_at(at))));
-        if new.len() != old.len() && original.split(|byte| !byte.is_ascii_digit()).any(|run| run.len() > 15) {
-            warnings.push("has an edited array with long numbers; they are sent as written, even if jq has rounded them".to_owned());
-        }
+        let has_long_number = || original.split(|byte| !byte.is_ascii_digit()).any(|run| run.len() > 15);
+        *rounded |= new.len() != old.len() && has_long_number();
         (are_children_same && new.len() == old.len(), [b"[", &parts.join(&b',')[..], b"]"].concat())
     } else {
-        (is_same_scalar(edited, original, warnings), edited.to_vec())
+        (is_same_scalar(edited, original, rounded), edited.to_vec())
     };
     if is_same { original.to_vec() } else { merged }
 }
 
-fn is_same_scalar(edited: &[u8], original: &[u8], warnings: &mut Vec<String>) -> bool {
+fn is_same_scalar(edited: &[u8], original: &[u8], rounded: &mut bool) -> bool {
     let Some(((new, new_digits), (old, old_digits))) = number(edited).zip(number(original)) else {
         let parse = |json| serde_json::from_slice::<Value>(json).ok();
         return parse(edited).is_some_and(|new| Some(new) == parse(original));
@@ -99,11 +98,6 @@ fn is_same_scalar(edited: &[u8], original: &[u8], warnings: &mut Vec<String>) ->
         return false;
     }
     let is_rounded = new_digits != old_digits && new_digits == digits(&format!("{old:e}"));
-    if is_rounded {
-        // A deliberate edit to exactly that number looks the same.
-        warnings.push(
-            "has a number that was rounded to a double, as by jq; its original digits are sent".to_owned(),
-        );
-    }
+    *rounded |= is_rounded;
     is_rounded || new_digits == old_digits
 }

@@ -161,6 +161,15 @@ fn a_decoded_string_may_be_copied_into_the_value_as_a_string_or_as_json_text() {
 }
 
 #[test]
+fn a_line_that_a_script_has_built_sends_its_decoded_json() {
+    let args = LineArgs { encodes_values: true, ..args(&["--format", "json"]) };
+    for value in ["null", r#""AAAAAAcC""#] {
+        let read = args.read(format!(r#"{{"value":{value},"value_decoded":[1]}}"#).as_bytes()).unwrap();
+        assert_eq!((read.value, read.decoded), (Some("[1]".into()), Vec::new()), "{value}");
+    }
+}
+
+#[test]
 fn redundant_fields_are_warnings() {
     let args = LineArgs { given_partition: Some(5), ..args(&["--format", "json"]) };
     for line in [

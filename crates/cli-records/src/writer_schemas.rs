@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use bytes::Bytes;
 use klamm_client::{Cluster, ConsumedRecord};
 use klamm_record::TimestampType;
-use klamm_registry::client::{Decoders, Encoder, RegistryAddress, RegistryClient, find_registry};
+use klamm_registry::client::{Decoders, Encoder, RegistryAddress, RegistryClient, Undecoded, find_registry};
 use klamm_schema::{Dates, Framed, RecordPart, SchemaFormat, SchemaId};
 use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicName, TopicPartition};
 use tokio::sync::OnceCell;
@@ -82,7 +82,11 @@ impl WriterSchemas {
         let Some(registry) = self.registry().await else { return readings };
         for decoders in &self.decoders {
             let decoding = decoders.decode(registry, &record, part).await;
-            readings.extend(decoding.and_then(|decoding| decoding.json.ok()).map(Bytes::from));
+            match decoding.map(|decoding| decoding.json) {
+                Some(Ok(json)) => readings.push(json.into()),
+                Some(Err(Undecoded::Data(_))) => readings.push(Bytes::new()),
+                _ => {}
+            }
         }
         readings.dedup();
         readings

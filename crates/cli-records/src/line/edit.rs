@@ -63,7 +63,7 @@ impl DecodedField {
     }
 
     fn equals(&self, json: &[u8]) -> bool {
-        merge(&self.json, json, &mut Vec::new()) == json
+        merge(&self.json, json, &mut false) == json
     }
 
     /// Whether [`Self::choose`] needs the bytes decoded. A plain copy of records needs no registry.
@@ -71,8 +71,8 @@ impl DecodedField {
         self.is_encoded || self.checksum != checksum(&self.json)
     }
 
-    /// `readings` has `bytes` decoded in each date format. They may be missing or wrong, since the line may come
-    /// from a cluster with another registry.
+    /// `readings` has `bytes` decoded in each date format; a reading is empty if they do not fit their schema. They may
+    /// be missing or wrong, since the line may come from a cluster with another registry.
     pub(crate) fn choose(
         &self,
         bytes: Option<&[u8]>,
@@ -80,65 +80,73 @@ impl DecodedField {
         readings: &[Bytes],
         warnings: &mut Vec<String>,
     ) -> Result<Choice, LineError> {
-        // With the schema id in a header, any bytes look framed.
-        let is_framed = bytes.is_some_and(|bytes| {
-            Framed::find(self.part, bytes, headers).is_some() && members(bytes).is_none()
-        });
-        // Edited bytes are not framed, or still have a JSON object after the schema id, as with JSON Schema.
+        let originals = readings.iter().filter(|json| !self.fails_checksum(json) || self.equals(json));
+        let original = originals.filter(|json| !json.is_empty()).min_by_key(|json| !self.equals(json));
+        let has_id = |headers| bytes.is_some_and(|bytes| Framed::find(self.part, bytes, headers).is_some());
+        // With the schema id in a header, any bytes may be encoded data, even some that are valid JSON.
+        let is_new_json = |bytes| {
+            let is_other_data = !readings.is_empty() && !readings.iter().any(|json| self.is_original(json));
+            members(bytes).is_some() || (is_other_data && checksum(bytes).is_some())
+        };
         let edited = match bytes {
-            Some(bytes) if is_framed => readings
+            // With JSON Schema, an edited object may follow the schema id.
+            Some(bytes) if has_id(&[]) => readings
                 .iter()
                 .find(|json| json.starts_with(b"{") && bytes.ends_with(json) && self.fails_checksum(json))
                 .cloned(),
             Some(bytes) if self.checksum.is_some() && !self.fails_checksum(bytes) => None,
+            Some(bytes) if has_id(headers) && !is_new_json(bytes) => None,
             _ => Some(Bytes::copy_from_slice(bytes.unwrap_or(b"null"))),
         };
         match edited {
-            None => self.choose_by_json(readings, warnings),
+            None => self.choose_by_json(original, warnings),
             Some(json) if self.is_edited() && !self.equals(&json) => {
                 Err(LineError::ConflictingEdits(self.name()))
             }
-            Some(json) if is_framed && self.is_encoded => Ok(Choice::Json(json)),
+            Some(json) if has_id(&[]) && self.is_encoded => Ok(Choice::Json(json)),
             Some(_) => Ok(Choice::Bytes),
         }
     }
 
-    /// Chooses for bytes that are not known to be edited.
-    fn choose_by_json(&self, readings: &[Bytes], warnings: &mut Vec<String>) -> Result<Choice, LineError> {
+    /// Whether `reading` is known to be what was printed.
+    fn is_original(&self, reading: &[u8]) -> bool {
+        self.equals(reading) || (self.checksum.is_some() && !self.fails_checksum(reading))
+    }
+
+    /// Chooses for bytes that are not known to be edited. `original` is their reading, if it fits the line.
+    fn choose_by_json(
+        &self,
+        original: Option<&Bytes>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Choice, LineError> {
         let name = self.name();
-        let originals = readings.iter().filter(|json| !self.fails_checksum(json) || self.equals(json));
-        let original = originals.min_by_key(|json| !self.equals(json));
-        let json = original
-            .map_or_else(|| self.json.clone(), |original| merge(&self.json, original, warnings).into());
-        let is_edited = original.map_or_else(|| self.is_edited(), |original| *original != json);
-        if is_edited && self.is_content && json == "null" {
+        let mut rounded = false;
+        let merged = original.map(|original| Bytes::from(merge(&self.json, original, &mut rounded)));
+        let is_edited = if original.is_some() { merged.as_ref() != original } else { self.is_edited() };
+        if is_edited && self.is_content && self.json == "null" {
             return Ok(Choice::Null);
         }
         let is_doubtful = match original {
             Some(_) => is_edited && self.checksum.is_none(),
-            // Another registry's schema with this id would hardly have the same fields.
-            None if self.is_encoded && readings.iter().any(|reading| has_same_fields(reading, &json)) => {
-                return Err(LineError::BytesEdited(name));
-            }
             None if is_edited && !self.is_encoded => return Err(LineError::DecodedEdited(name)),
             None => self.is_encoded || self.checksum.is_none(),
         };
-        let sends_json = self.is_encoded || (is_edited && !is_doubtful);
+        let (choice, sent) = match merged {
+            // A deliberate edit to exactly the rounded number looks the same as rounding.
+            _ if self.is_encoded => (Choice::Json(self.json.clone()), "the JSON is sent as written"),
+            Some(merged) if is_edited && !is_doubtful => (
+                Choice::Json(merged),
+                "its original digits are sent, unless its array has another length now",
+            ),
+            _ => (Choice::Bytes, "the bytes are sent, unless you add --schema or --key-schema"),
+        };
         if is_doubtful {
-            let sent = if sends_json {
-                "the JSON is sent"
-            } else {
-                "the bytes are sent, unless you add --schema or --key-schema"
-            };
             warnings.push(format!("has a {name} whose bytes and decoded JSON may differ; {sent}"));
+        } else if rounded {
+            warnings.push(format!("has a {name} with a long number that jq may have rounded; {sent}"));
         }
-        Ok(if sends_json { Choice::Json(json) } else { Choice::Bytes })
+        Ok(choice)
     }
-}
-
-fn has_same_fields(one: &[u8], other: &[u8]) -> bool {
-    let names = |json| members(json).map(|members| Vec::from_iter(members.into_iter().map(|(name, _)| name)));
-    names(one).is_some_and(|one| Some(one) == names(other))
 }
 
 #[cfg(test)]
@@ -193,10 +201,22 @@ mod tests {
         let [.., field] = of_releases(ULM, ULM, true);
         let of_json_schema = [&BYTES[..5], GRAZ.as_bytes()].concat();
         assert_eq!(chosen(&field, Some(&of_json_schema), Some(GRAZ)), Ok((Choice::Json(GRAZ.into()), false)));
-        assert_eq!(
-            chosen(&field, Some(b"\0\0\0\0\x07\x08Graz"), Some(GRAZ)),
-            Err(LineError::BytesEdited("value"))
-        );
+    }
+
+    #[test]
+    fn an_edit_to_a_scalar_is_sent_if_the_schema_id_is_in_a_header() {
+        let id = [&[1][..], &[7; 16]].concat();
+        let headers = [(Bytes::from("__value_schema_id"), Some(Bytes::from(id)))];
+        for field in of_releases("25", "25", true) {
+            let choose = |bytes: &[u8], readings: &[Bytes]| {
+                field.choose(Some(bytes), &headers, readings, &mut Vec::new()).unwrap()
+            };
+            // The Avro int 25 is the byte of the JSON text 2.
+            assert_eq!(choose(b"2", &["25".into()]), Choice::Json("25".into()));
+            assert_eq!(choose(b"2", &[]), Choice::Json("25".into()));
+            assert_eq!(choose(b"4", &["26".into()]), Choice::Bytes);
+            assert_eq!(choose(b"26", &[Bytes::new()]), Choice::Bytes);
+        }
     }
 
     #[test]
@@ -212,7 +232,9 @@ mod tests {
     fn another_registry_changes_no_record_and_hides_no_edit() {
         let foreign = Some(r#"{"name":"Ulm"}"#);
         for field in of_releases(ULM, ULM, true) {
-            assert_eq!(chosen(&field, Some(BYTES), foreign).unwrap().0, Choice::Json(ULM.into()));
+            for reading in [foreign, Some(GRAZ)] {
+                assert_eq!(chosen(&field, Some(BYTES), reading), Ok((Choice::Json(ULM.into()), true)));
+            }
         }
         // The Avro int 25 is the byte of the JSON text 2.
         for field in of_releases("25", "25", true) {
@@ -238,13 +260,10 @@ mod tests {
             assert_eq!(chosen(&field, Some(BYTES), None).unwrap().0, Choice::Bytes);
             assert_eq!(chosen(&field, None, None).unwrap().0, Choice::Bytes);
         }
-        for (json, sent) in [
-            (rewritten, original),
-            (r#"{"id":1234567890123456800,"a":[]}"#, r#"{"id":1234567890123456789,"a":[]}"#),
-            (r#"{"id":1234567890123456790}"#, r#"{"id":1234567890123456790}"#),
-        ] {
-            for field in of_releases(original, json, true) {
-                assert_eq!(chosen(&field, Some(BYTES), Some(original)).unwrap().0, Choice::Json(sent.into()));
+        let edited = r#"{"id":1234567890123456800,"a":[]}"#;
+        for (is_encoded, sent) in [(false, r#"{"id":1234567890123456789,"a":[]}"#), (true, edited)] {
+            for field in &of_releases(original, edited, is_encoded)[1..] {
+                assert_eq!(chosen(field, Some(BYTES), Some(original)), Ok((Choice::Json(sent.into()), true)));
             }
         }
     }

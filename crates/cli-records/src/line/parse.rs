@@ -61,11 +61,6 @@ pub enum LineError {
     /// The edited JSON does not fit the schema of its record.
     #[error("has an edited {0} that does not fit its schema: {1}")]
     Mismatch(&'static str, String),
-    /// The bytes were edited, or the registry has a different schema under their id.
-    #[error(
-        "has {0} bytes that differ from its decoded {0}; send the bytes without a schema option, or put the JSON into the field \"{0}\""
-    )]
-    BytesEdited(&'static str),
     /// The last line of a download that lacks records.
     #[error("says that the download is incomplete: {0}")]
     Incomplete(String),
@@ -324,15 +319,22 @@ impl Object<'_> {
     ) -> Result<Option<Bytes>, LineError> {
         let has = |name| self.parsed.contains_key(name);
         let content = self.parsed.get(names.content).filter(|content| !content.is_null());
+        let name = names.content;
         if is_encoded && content.is_some() && content == self.parsed.get(names.decoded) {
-            return Ok(self.as_written(names.content));
+            return Ok(self.as_written(name));
+        }
+        // A script has built this line from the decoded JSON, so the bytes are only a placeholder.
+        if is_encoded && has(names.decoded) && !has(names.schema_id) {
+            record
+                .warnings
+                .push(format!("has {name}_decoded without {name}_schema_id, so {name} is ignored"));
+            return Ok(self.as_written(names.decoded));
         }
         let (bytes, json) = match self.parsed.get(names.hex) {
             Some(Value::String(digits)) => (Some(hex(digits.as_bytes())?), self.as_written(names.content)),
             Some(other) => return Err(field_error("string", other.to_string())),
             None => (self.content(names)?, self.as_written(names.decoded)),
         };
-        let name = names.content;
         let Some(json) = json else {
             // Downloads of release 0.4.0 have only the decoded JSON.
             let is_decoded = has(names.schema_id) && !has(names.encoding) && bytes.is_some();
@@ -352,7 +354,11 @@ impl Object<'_> {
         if has(names.hex) && !has(names.schema_id) && !has(names.checksum) {
             // The bytes are this JSON in its original layout.
             let original = bytes.unwrap_or_default();
-            let merged = json_text::merge(&json, &original, &mut record.warnings);
+            let mut rounded = false;
+            let merged = json_text::merge(&json, &original, &mut rounded);
+            if rounded {
+                record.warnings.push(format!("has a {name} with a long number that jq may have rounded"));
+            }
             if merged != original {
                 record
                     .warnings
