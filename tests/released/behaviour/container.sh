@@ -21,7 +21,11 @@ fi
 root=$(mktemp -d)
 mkdir -p "$root"/{image,tmp,etc/klamm,var/lib/kafka/data,bitnami/kafka/data}
 # Docker mounts an anonymous volume at the Dockerfile's VOLUME.
-make_volume "$root/var/lib/klamm"
+volumes=$(mktemp -d)
+make_volume "$volumes"
+anonymous=$volumes/$(openssl rand -hex 32)/_data
+mkdir -p "$anonymous" "$root/var/lib/klamm"
+mount --bind "$anonymous" "$root/var/lib/klamm"
 for directory in /usr /bin /lib* /dev /proc; do
     mkdir "$root$directory"
     mount --rbind "$directory" "$root$directory"

@@ -2,26 +2,48 @@
 
 use std::path::{Path, PathBuf};
 
-/// The mount table of this process, in the format of fstab(5).
+/// The mount table of this process, in the format of `proc_pid_mountinfo(5)`.
 pub(super) struct Mounts(pub(super) String);
+
+/// How long the files in a directory last, from the shortest to the longest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Storage {
+    Container,
+    /// The container engine has made it for the image's `VOLUME`, and the next container gets a new one.
+    AnonymousVolume,
+    Volume,
+}
 
 impl Mounts {
     pub(super) fn read() -> Self {
-        Self(read_or_empty("/proc/self/mounts"))
+        Self(read_or_empty("/proc/self/mountinfo"))
     }
 
-    /// Whether files in `dir` outlive the container. The directory need not exist yet.
-    pub(super) fn is_on_volume(&self, dir: &str) -> bool {
+    /// The directory need not exist yet.
+    pub(super) fn storage_of(&self, dir: &str) -> Storage {
         let dir = Path::new(dir.trim());
         let dir = dir.canonicalize().or_else(|_| std::path::absolute(dir)).unwrap_or_default();
         let mounts = self.0.lines().filter_map(|line| {
-            let mut fields = line.split(' ').skip(1);
-            Some((PathBuf::from(fields.next()?.replace(r"\040", " ")), fields.next()?))
+            let (mount, file_system) = line.split_once(" - ")?;
+            let mut fields = mount.split(' ').skip(3);
+            let root = fields.next()?;
+            let point = PathBuf::from(fields.next()?.replace(r"\040", " "));
+            let storage = if point.parent().is_none() || file_system.starts_with("tmpfs ") {
+                Storage::Container
+            } else if root.split('/').any(is_generated_name) {
+                Storage::AnonymousVolume
+            } else {
+                Storage::Volume
+            };
+            dir.starts_with(&point).then(|| (point.components().count(), storage))
         });
-        let above = mounts.filter(|(point, _)| dir.starts_with(point));
-        let innermost = above.max_by_key(|(point, _)| point.components().count());
-        innermost.is_some_and(|(point, kind)| point.parent().is_some() && kind != "tmpfs")
+        mounts.max_by_key(|(depth, _)| *depth).map_or(Storage::Container, |(_, storage)| storage)
     }
+}
+
+/// Docker, Podman and containerd name an anonymous volume with 64 hexadecimal digits.
+fn is_generated_name(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Whether the container runs with Docker's `network_mode: host`, the only mode in which it sees Docker's bridge.

@@ -9,7 +9,7 @@ use std::path::Path;
 use klamm_log::checkpoint::MetaProperties;
 use klamm_security::Secret;
 
-use crate::settings::container_host::Mounts;
+use crate::settings::container_host::{Mounts, Storage};
 use crate::settings::endpoint::Endpoint;
 use crate::settings::error::ConfigError;
 
@@ -78,12 +78,13 @@ fn has_node(dirs: &str) -> bool {
 /// Why records go to the image's `data_dir` instead of `KAFKA_LOG_DIR`, in a container with Bitnami's variables.
 ///
 /// That image keeps only Log4j's files in `log_dir`, and the other images keep records there. Compose files mix both
-/// styles, so existing data decides, and then the volumes.
+/// styles, so existing data decides, and then which directory lasts longer.
 pub(super) fn reason_to_ignore_log_dir(
     log_dir: &str,
     data_dir: &str,
     mounts: &Mounts,
 ) -> Option<&'static str> {
+    let of_data = mounts.storage_of(data_dir);
     if has_node(log_dir) {
         None
     } else if has_node(data_dir) {
@@ -91,11 +92,11 @@ pub(super) fn reason_to_ignore_log_dir(
             "is ignored, because this node already has data in KLAMM_DATA_DIR; unless that is a named volume, stop \
              the node and move its files",
         )
-    } else if data_dir.starts_with("/bitnami/") || data_dir.starts_with("/var/lib/kafka/") {
-        // The entry point chooses these only if a volume is mounted there.
-        Some("is ignored, because records go to the data volume; KAFKA_CFG_LOG_DIRS overrides that")
-    } else if mounts.is_on_volume(data_dir) && !log_dir.split(',').any(|dir| mounts.is_on_volume(dir)) {
-        Some("is not on a volume, so records go to KLAMM_DATA_DIR; KAFKA_CFG_LOG_DIRS overrides that")
+    } else if of_data > Storage::Container && log_dir.split(',').all(|dir| mounts.storage_of(dir) <= of_data)
+    {
+        Some(
+            "is ignored, because records go to the volume at KLAMM_DATA_DIR; KAFKA_CFG_LOG_DIRS overrides that",
+        )
     } else {
         None
     }
@@ -394,18 +395,24 @@ mod tests {
 
     #[test]
     fn a_new_node_with_bitnamis_variables_keeps_its_records_on_a_volume() {
-        let table =
-            "overlay / overlay rw\nvda /image ext4 rw\nvda /my\\040data ext4 rw\ntmpfs /memory tmpfs rw\n";
+        let table = format!(
+            "1 0 0:1 / / rw - overlay overlay rw\n\
+             2 1 8:1 /docker/volumes/{}/_data /image rw master:1 - ext4 /dev/vda rw\n\
+             3 1 8:1 /docker/volumes/kafka/_data /named rw - ext4 /dev/vda rw\n\
+             4 1 8:1 /srv/logs /my\\040data rw - ext4 /dev/vda rw\n\
+             5 1 0:2 / /memory rw - tmpfs tmpfs rw\n",
+            "0f".repeat(32)
+        );
         for (log_dir, data_dir, uses_log_dir) in [
             ("/my data", "/image", true),
             ("/my data/kafka", "/image", true),
-            ("/my data", "/bitnami/kafka/data", false),
-            ("/my data", "/var/lib/kafka/data", false),
+            ("/my data", "/named", false),
+            ("/my data", "/named/data", false),
             ("/my data-logs", "/image", false),
             ("/memory", "/image", false),
             ("/logs", "/no-volume", true),
         ] {
-            let reason = reason_to_ignore_log_dir(log_dir, data_dir, &Mounts(table.to_owned()));
+            let reason = reason_to_ignore_log_dir(log_dir, data_dir, &Mounts(table.clone()));
             assert_eq!(reason.is_none(), uses_log_dir, "{log_dir} and {data_dir}");
         }
     }
