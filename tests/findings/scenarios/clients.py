@@ -188,6 +188,7 @@ def a_client_that_takes_a_whole_broker_gets_a_quota(cluster: Cluster) -> None:
 def a_message_above_the_memory_budget_is_rejected_and_its_limits_are_lowered(cluster: Cluster) -> None:
     cluster.start(1, {"klamm.memory.bytes": 64 << 20, "message.max.bytes": 20_000_000})
     cluster.create("orders", settings={"max.message.bytes": 30_000_000})
+    cluster.klamm("why")
     producer = Producer({**BROKER, "message.max.bytes": 30_000_000, "enable.idempotence": True})
     errors: list[str | None] = []
     for size in (10_000_000, 8_000_000):

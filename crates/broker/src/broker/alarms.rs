@@ -33,7 +33,10 @@ impl Broker {
             config.node_id,
             config.deletion_defaults(),
         ));
-        alarms.extend(unreachable_limits(&self.replicas().image(), config));
+        // Many clusters have a huge limit that no message reaches, and `klamm why` must not fail for them.
+        if self.replicas().metrics().oversized_batches.get() > 0 {
+            alarms.extend(unreachable_limits(&self.replicas().image(), config));
+        }
         alarms.extend(self.replicas().offline_alarms());
         alarms.extend(self.replicas().log_dirs().disk_alarms());
         alarms.extend(self.replicas().partitions().iter().filter_map(halted_follower));

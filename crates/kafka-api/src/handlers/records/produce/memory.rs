@@ -43,9 +43,12 @@ impl Job {
         let is_zstd = header.is_some_and(|header| header.attributes().compression() == Ok(Codec::Zstd));
         let payload = records.get(HEADER_LEN..).unwrap_or_default();
         let message = match self.context.oversized {
-            Some(max) if size > max => format!(
-                "a batch has {size} bytes, and the broker can receive {max}; see socket.request.max.bytes, which a small memory budget lowers"
-            ),
+            Some(max) if size > max => {
+                self.plane.replicas.metrics().oversized_batches.add(1);
+                format!(
+                    "a batch has {size} bytes, and the broker can receive {max}; see socket.request.max.bytes, which a small memory budget lowers"
+                )
+            }
             // Its records were dropped because of another batch. With this code, clients resend it.
             Some(_) => return Err(ErrorCode::NotEnoughReplicas.into()),
             None if is_zstd && fills_zstd_window_over(payload, self.plane.config.codec_bytes_max) => {
