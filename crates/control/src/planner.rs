@@ -179,7 +179,7 @@ fn end_goals(
         let is_fulfilled = match goal {
             Goal::AutomaticByDefault => false,
             Goal::Balance { .. } => progress == Progress::Balanced,
-            Goal::Replicas(topic, count) => image.topics.topic(topic).is_none_or(|topic| {
+            Goal::Replicas(topic, count) => image.topics.topic(image.stored_id(topic)).is_none_or(|topic| {
                 let mut partitions = topic.partitions();
                 partitions
                     .all(|(_, known)| !known.is_reassigning() && known.replicas.len() == usize::from(count))

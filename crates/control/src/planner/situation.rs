@@ -115,7 +115,9 @@ impl<'a> Situation<'a> {
                 }
             }
             Goal::Balance { unpins } => (self.is_balance_requested, self.unpins) = (true, unpins),
-            Goal::Replicas(topic, count) => _ = self.factors.insert(topic, count.into()),
+            Goal::Replicas(topic, count) => {
+                self.factors.insert(self.control.image.stored_id(topic), count.into());
+            }
             Goal::AutomaticByDefault => {}
         }
     }

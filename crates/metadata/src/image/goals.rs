@@ -34,7 +34,7 @@ pub enum Goal {
     Balance {
         unpins: bool,
     },
-    /// Give the topic this replication factor.
+    /// Give the topic with this public id this replication factor.
     Replicas(TopicId, u16),
     /// Run the planner automatically unless `klamm.planner.enable` says otherwise.
     AutomaticByDefault,

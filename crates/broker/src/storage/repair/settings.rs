@@ -35,9 +35,12 @@ impl RepairSettings {
 
     /// The offsets of a partition whose loss is accepted.
     pub(super) fn accepted_losses(&self, topic: TopicId, partition: PartitionId) -> Vec<DamagedRange> {
-        let prefix = format!("{topic}:{partition}:");
+        let prefix = format!("{partition}:");
         let ranges = self.accepted_losses.iter().filter_map(|entry| {
-            let (start, end) = entry.strip_prefix(&prefix)?.split_once("..")?;
+            let (id, rest) = entry.split_once(':')?;
+            // Operators know only the public id.
+            id.parse().ok().filter(|id| topic.is_same_topic(*id))?;
+            let (start, end) = rest.strip_prefix(&prefix)?.split_once("..")?;
             Some(DamagedRange { start: Offset(start.parse().ok()?), end: Offset(end.parse().ok()?) })
         });
         ranges.collect()
@@ -54,7 +57,9 @@ mod tests {
         let entries = format!("{topic}:1:5..9,{topic}:11:0..3,{topic}:1:oops,{}:1:0..3", TopicId([2; 16]));
         let settings =
             RepairSettings::from_properties(&[("klamm.log.accepted.losses".to_owned(), entries)].into());
-        let accepted = settings.accepted_losses(topic, PartitionId(1));
-        assert_eq!(accepted, [DamagedRange { start: Offset(5), end: Offset(9) }]);
+        for stored in [topic, topic.renamed("a", "b")] {
+            let accepted = settings.accepted_losses(stored, PartitionId(1));
+            assert_eq!(accepted, [DamagedRange { start: Offset(5), end: Offset(9) }]);
+        }
     }
 }
