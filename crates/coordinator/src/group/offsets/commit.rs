@@ -163,7 +163,8 @@ impl OffsetStep<'_, '_> {
             let mut value = self.committed_offset(partition)?;
             let partition = PartitionId(partition.partition);
             // Such an offset would skip records of the new topic, and an undelete would repeat those of the old one.
-            let offsets = self.shard.group(group).map(|group| &group.offsets);
+            // An administrator may set it on purpose, after loading the same records again.
+            let offsets = self.shard.group(group).filter(|_| committer.epoch >= 0).map(|group| &group.offsets);
             if let Some(old) =
                 offsets.and_then(|all| all.deleted_origin(self.step.context, partition, &value))
             {

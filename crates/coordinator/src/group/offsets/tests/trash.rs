@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_protocol::messages::ConsumerGroupHeartbeatResponse;
 use klamm_types::SplitMix64;
 
 use super::*;
@@ -111,52 +112,62 @@ fn many_offsets_move_in_several_steps() {
 fn a_consumer_group_is_fenced_only_if_it_subscribes_to_the_topic() {
     for (subscribed, expected) in [("t", ErrorCode::UnknownMemberId), ("other", ErrorCode::None)] {
         let mut test = group_at_100();
-        let beat = |test: &mut TestShard, member_epoch| {
-            let request = ConsumerGroupHeartbeatRequest {
-                group_id: GROUP.into(),
-                member_id: "m".into(),
-                member_epoch,
-                rebalance_timeout_ms: 60_000,
-                subscribed_topic_names: Some(vec![subscribed.into()]),
-                topic_partitions: Some(Vec::new()),
-                ..ConsumerGroupHeartbeatRequest::default()
-            };
-            let response = test.call(GroupRequest::ConsumerHeartbeat(caller(1), request));
-            let GroupResponse::ConsumerHeartbeat(response) = response else { panic!("{response:?}") };
-            response
-        };
-        let epoch = beat(&mut test, 0).member_epoch;
+        let epoch = beat(&mut test, subscribed, 0).member_epoch;
         test.change_trash(|step| step.delete(id(1)).create(id(2), "t"));
         assert_eq!(test.all_offsets(), []);
         assert!(test.shard.has_member(GROUP, "m"));
         test.change_trash(|step| step.delete(id(2)).undelete(id(1), "t"));
-        assert_eq!(beat(&mut test, epoch).error_code, expected.code());
+        assert_eq!(beat(&mut test, subscribed, epoch).error_code, expected.code());
         assert_eq!(test.fetch(true), Ok(100));
         test.advance(30_000);
         assert_eq!(test.has_rejoined(id(1)), subscribed != "t");
-        beat(&mut test, 0);
+        beat(&mut test, subscribed, 0);
         test.advance(100);
         assert!(test.has_rejoined(id(1)));
     }
 }
 
-/// Commits a consumer's position in the topic that has the name `t`.
-fn commit_position(test: &mut TestShard, offset: i64, leader_epoch: i32) -> ErrorCode {
+/// Sends a heartbeat of the member `m` of a consumer group.
+fn beat(test: &mut TestShard, subscribed: &str, member_epoch: i32) -> ConsumerGroupHeartbeatResponse {
+    let request = ConsumerGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: "m".into(),
+        member_epoch,
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: Some(vec![subscribed.into()]),
+        topic_partitions: Some(Vec::new()),
+        ..ConsumerGroupHeartbeatRequest::default()
+    };
+    let response = test.call(GroupRequest::ConsumerHeartbeat(caller(1), request));
+    let GroupResponse::ConsumerHeartbeat(response) = response else { panic!("{response:?}") };
+    response
+}
+
+/// A commit of a position in the topic that has the name `t`, by the member `m` if there is a `member_epoch`.
+fn position(member_epoch: Option<i32>, offset: i64, leader_epoch: i32) -> OffsetCommitRequest {
     let mut request = commit_request("t", &[(0, offset)]);
+    if let Some(epoch) = member_epoch {
+        (request.member_id, request.generation_id_or_member_epoch) = ("m".into(), epoch);
+    }
     request.topics[0].topic_id = TopicId::ZERO.into();
     request.topics[0].partitions[0].committed_leader_epoch = leader_epoch;
-    test.send_commit(9, request)[0]
+    request
+}
+
+fn commit_position(test: &mut TestShard, offset: i64, leader_epoch: i32) -> ErrorCode {
+    test.send_commit(9, position(None, offset, leader_epoch))[0]
 }
 
 #[test]
-fn a_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch() {
-    for (leader_epoch, restored) in [(0, 120), (1, 100), (-1, 100)] {
+fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch() {
+    for (is_member, leader_epoch, restored) in [(true, 0, 120), (true, 1, 100), (true, -1, 100), (false, 0, 100)] {
         let mut test = TestShard::new(GroupConfig::default());
         test.change_trash(|step| step.delete(id(1)).purge(id(1)).create(id(2), "t"));
         commit_position(&mut test, 100, 0);
         test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
+        let epoch = is_member.then(|| beat(&mut test, "t", 0).member_epoch);
         for offset in [100, 120] {
-            assert_eq!(commit_position(&mut test, offset, leader_epoch), ErrorCode::None);
+            assert_eq!(test.send_commit(9, position(epoch, offset, leader_epoch)), [ErrorCode::None]);
         }
         assert_eq!(test.all_offsets(), Vec::from_iter((restored == 100).then(|| ("t".to_owned(), 0, 120))));
         test.change_trash(|step| step.delete(id(3)).undelete(id(2), "t"));
