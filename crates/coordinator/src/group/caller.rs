@@ -16,6 +16,8 @@ pub struct Caller {
     pub visible_topics: VisibleTopics,
     /// Whether the client may keep its positions when it is fenced. Only an empty assignment makes it drop them.
     pub keeps_positions: bool,
+    /// Whether the client may commit a position from before it was fenced, until it has fetched its offsets.
+    pub rejoins_in_background: bool,
 }
 
 type TopicPredicate = dyn Fn(&str) -> bool + Send + Sync;

@@ -63,6 +63,11 @@ impl Shard for GroupShard {
                 OffsetStep::new(self, step).commit_transactional_offsets(id, &caller, commit);
             }
             GroupRequest::FetchStableOffsets(_, fetch) => {
+                if let Some(member) = fetch.member_id.as_deref()
+                    && self.has_member(&fetch.group_id, member)
+                {
+                    self.unfetched.remove(member);
+                }
                 let response = self.fetch_offsets(&context.image, &fetch, true);
                 step.respond(id, GroupResponse::FetchOffsets(response));
             }

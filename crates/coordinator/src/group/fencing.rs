@@ -42,7 +42,7 @@ impl GroupShard {
 
     /// Waits for the members that the previous coordinator may have fenced.
     pub(super) fn resume_rejoins(&mut self, step: &Step<'_>) {
-        self.rejoins = PersistentMap::new();
+        (self.rejoins, self.unfetched) = (PersistentMap::new(), PersistentMap::new());
         let undeletions = step.context.image.undeletions();
         let swaps: Vec<_> =
             undeletions.filter(|(_, one)| one.name_was_reused && one.is_recent(step.context.wall)).collect();

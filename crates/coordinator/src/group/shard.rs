@@ -37,6 +37,8 @@ pub struct GroupShard {
     pub(super) transactions: OpenTransactions,
     pub(super) sweeps: Sweeps,
     pub(super) rejoins: PersistentMap<GroupId, Rejoin>,
+    /// The consumer group members that an undelete has fenced and that have fetched no offsets since. Not stored.
+    pub(super) unfetched: PersistentMap<MemberId, ()>,
     pub(super) timers: Timers<TimerKey>,
     pub(super) topic_hashes: TopicHashes,
     /// The offset of the newest metadata whose topic changes this shard has processed.
@@ -87,6 +89,7 @@ impl GroupShard {
             transactions: OpenTransactions::default(),
             sweeps: Sweeps::default(),
             rejoins: PersistentMap::new(),
+            unfetched: PersistentMap::new(),
             timers: Timers::default(),
             topic_hashes: TopicHashes::default(),
             topics_changed_at: Offset(-1),

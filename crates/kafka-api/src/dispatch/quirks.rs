@@ -10,6 +10,7 @@ pub(crate) enum Quirk {
     SticksToListedBroker,
     RejoinsWithOldMetadata,
     KeepsPositionsWhenFenced,
+    RejoinsInBackground,
     ExpectsSameIdAfterRename,
 }
 
@@ -46,6 +47,9 @@ impl Quirk {
             // It drops no position if it is fenced while it joins (`_on_join_prepare_async` in 3.0). So its first
             // assignment after an undelete is empty.
             Self::KeepsPositionsWhenFenced => &[KafkaPython],
+            // With the consumer protocol it rejoins while the application still processes a batch, and then commits
+            // that batch. Its next `poll` fetches the offsets, with the member id.
+            Self::RejoinsInBackground => &[Java],
             // `topic undelete --as` waits until the new name has the deleted topic's id, so the topic keeps that id.
             Self::ExpectsSameIdAfterRename => &[OldKlamm],
         }

@@ -209,6 +209,9 @@ impl ConsumerStep<'_, '_> {
     pub(in crate::group) fn fence_members(&mut self) {
         let Some(group) = self.group() else { return };
         let members: BTreeSet<MemberId> = group.members.keys().cloned().collect();
+        for member in &members {
+            self.shard.unfetched.insert(member.clone(), ());
+        }
         self.remove_members(&members);
     }
 

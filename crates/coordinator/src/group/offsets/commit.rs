@@ -21,6 +21,9 @@ use crate::group::caller::Committer;
 use crate::group::shard::{Membership, Step};
 use crate::group::{Caller, CommittedOffset, GroupId, GroupRecord, GroupResponse};
 
+/// How long after a swap a consumer may still hold records from before it: the default `max.poll.interval.ms`.
+const STALE_POSITION_MS_MAX: i64 = 300_000;
+
 /// One partition of an OffsetCommit or TxnOffsetCommit.
 struct Offered<'a> {
     topic: Option<TopicName>,
@@ -64,7 +67,7 @@ impl OffsetStep<'_, '_> {
                 expire_time,
             }));
         }
-        let mut errors = self.commit(&request.group_id, &committer, &offered).into_iter();
+        let mut errors = self.commit(&request.group_id, caller, &committer, &offered).into_iter();
         let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
@@ -108,7 +111,7 @@ impl OffsetStep<'_, '_> {
             }));
         }
         self.step.effects.producer = Some((ProducerId(request.producer_id), request.producer_epoch));
-        let mut errors = self.commit(&request.group_id, &committer, &offered).into_iter();
+        let mut errors = self.commit(&request.group_id, caller, &committer, &offered).into_iter();
         if self.step.effects.records.is_empty() {
             self.step.effects.producer = None;
         }
@@ -128,7 +131,13 @@ impl OffsetStep<'_, '_> {
     }
 
     /// Writes the valid offsets, and returns the error code of each partition.
-    fn commit(&mut self, group: &str, committer: &Committer<'_>, offered: &[Offered<'_>]) -> Vec<ErrorCode> {
+    fn commit(
+        &mut self,
+        group: &str,
+        caller: &Caller,
+        committer: &Committer<'_>,
+        offered: &[Offered<'_>],
+    ) -> Vec<ErrorCode> {
         if let Err(error) = self.check_commit(group, committer, offered) {
             return vec![error; offered.len()];
         }
@@ -149,9 +158,9 @@ impl OffsetStep<'_, '_> {
             };
             return vec![error; offered.len()];
         }
-        if committer.epoch < 0 && offered.iter().any(|one| self.rewinds_restored(group, committer, one)) {
-            // Outside a transaction, UNKNOWN_MEMBER_ID would make librdkafka give up its other topics too.
-            let error = if committer.transactional {
+        if offered.iter().any(|one| self.is_from_before_swap(group, caller, committer, one)) {
+            // UNKNOWN_MEMBER_ID would make librdkafka give up the other topics that it has assigned manually.
+            let error = if committer.transactional || committer.epoch >= 0 {
                 ErrorCode::UnknownMemberId
             } else {
                 ErrorCode::RebalanceInProgress
@@ -164,7 +173,8 @@ impl OffsetStep<'_, '_> {
             let partition = PartitionId(partition.partition);
             // Such an offset would skip records of the new topic, and an undelete would repeat those of the old one.
             // An administrator may set it on purpose, after loading the same records again.
-            let offsets = self.shard.group(group).filter(|_| committer.epoch >= 0).map(|group| &group.offsets);
+            let offsets =
+                self.shard.group(group).filter(|_| committer.epoch >= 0).map(|group| &group.offsets);
             if let Some(old) =
                 offsets.and_then(|all| all.deleted_origin(self.step.context, partition, &value))
             {
@@ -177,17 +187,29 @@ impl OffsetStep<'_, '_> {
         errors.map(|outcome: Result<(), ErrorCode>| outcome.err().unwrap_or_default()).collect()
     }
 
-    /// Whether a consumer would lower an offset that a swap has restored. No fence reaches it if it assigns its
-    /// partitions manually. An administrator's reset has no leader epoch, and is in no transaction.
-    fn rewinds_restored(&self, group: &str, committer: &Committer<'_>, offered: &Offered<'_>) -> bool {
-        let stored = self.shard.group(group).zip(offered.topic.as_ref());
-        let stored = stored.and_then(|(group, name)| group.offsets.get(name, PartitionId(offered.partition)));
-        let Some(stored) = stored.filter(|stored| offered.offset < stored.value.offset.0) else {
+    /// Whether a consumer offers its position in the topic that had the name before a swap.
+    fn is_from_before_swap(
+        &self,
+        group: &str,
+        caller: &Caller,
+        committer: &Committer<'_>,
+        offered: &Offered<'_>,
+    ) -> bool {
+        let context = self.step.context;
+        let swap = context.image.undeletion(offered.topic_id).filter(|one| one.name_was_reused);
+        let Some(swap) = swap.filter(|swap| context.wall < swap.at.plus_millis(STALE_POSITION_MS_MAX)) else {
             return false;
         };
-        let swap = self.step.context.image.undeletion(offered.topic_id).filter(|one| one.name_was_reused);
+        if committer.epoch >= 0 {
+            return caller.rejoins_in_background && self.shard.unfetched.contains_key(committer.member);
+        }
+        // No fence reaches a consumer that assigns its partitions manually, so it may not lower a restored offset.
+        // An administrator's reset has no leader epoch, and is in no transaction.
+        let stored = self.shard.group(group).zip(offered.topic.as_ref());
+        let stored = stored.and_then(|(group, name)| group.offsets.get(name, PartitionId(offered.partition)));
         (committer.transactional || offered.leader_epoch >= 0)
-            && swap.is_some_and(|swap| swap.at == stored.value.commit_time)
+            && stored
+                .is_some_and(|old| offered.offset < old.value.offset.0 && swap.at == old.value.commit_time)
     }
 
     fn awaits_move(&self, group: &str, offered: &[Offered<'_>]) -> bool {

@@ -21,6 +21,7 @@ pub(crate) fn caller(context: &RequestContext) -> Caller {
         // The format in which Java prints an address.
         client_host: format!("/{}", context.peer.ip().to_canonical()),
         keeps_positions: context.software.has(Quirk::KeepsPositionsWhenFenced),
+        rejoins_in_background: context.software.has(Quirk::RejoinsInBackground),
         visible_topics: context.access.clone().map_or_else(VisibleTopics::default, |access| {
             VisibleTopics::only(move |topic| access.sees_topic(topic))
         }),

@@ -7,6 +7,7 @@ use klamm_types::SplitMix64;
 
 use super::*;
 use crate::Shard as _;
+use crate::group::Caller;
 use crate::test_trash::TrashStep;
 
 const WEEK_MS: i64 = 7 * 24 * 3_600_000;
@@ -160,7 +161,9 @@ fn commit_position(test: &mut TestShard, offset: i64, leader_epoch: i32) -> Erro
 
 #[test]
 fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch() {
-    for (is_member, leader_epoch, restored) in [(true, 0, 120), (true, 1, 100), (true, -1, 100), (false, 0, 100)] {
+    for (is_member, leader_epoch, restored) in
+        [(true, 0, 120), (true, 1, 100), (true, -1, 100), (false, 0, 100)]
+    {
         let mut test = TestShard::new(GroupConfig::default());
         test.change_trash(|step| step.delete(id(1)).purge(id(1)).create(id(2), "t"));
         commit_position(&mut test, 100, 0);
@@ -187,6 +190,43 @@ fn only_an_administrator_lowers_an_offset_that_a_swap_has_restored() {
     assert_eq!(test.fetch(true), Ok(100));
     assert_eq!(commit_position(&mut test, 50, -1), ErrorCode::None);
     assert_eq!(commit_position(&mut test, 5, 0), ErrorCode::None, "the offset is no longer the restored one");
+}
+
+#[test]
+fn any_consumer_may_rewind_five_minutes_after_a_swap() {
+    let mut test = group_at_100();
+    test.change_trash(|step| step.delete(id(1)).create(id(2), "t"));
+    test.change_trash(|step| step.delete(id(2)).undelete(id(1), "t"));
+    test.advance(299_000);
+    assert_eq!(commit_position(&mut test, 5, 0), ErrorCode::RebalanceInProgress);
+    test.advance(2_000);
+    assert_eq!(commit_position(&mut test, 5, 0), ErrorCode::None);
+}
+
+#[test]
+fn a_member_that_rejoins_in_the_background_fetches_its_offsets_before_it_commits() {
+    let mut test = group_at_100();
+    let old_epoch = beat(&mut test, "t", 0).member_epoch;
+    test.change_trash(|step| step.delete(id(1)).create(id(2), "t"));
+    test.change_trash(|step| step.delete(id(2)).undelete(id(1), "t"));
+    let fetch = |test: &mut TestShard, member_epoch| {
+        let request =
+            OffsetFetchRequestGroup { member_id: Some("m".into()), member_epoch, ..fetch_request(None) };
+        test.call(GroupRequest::FetchStableOffsets(caller(9), request));
+    };
+    fetch(&mut test, old_epoch);
+    let epoch = beat(&mut test, "t", 0).member_epoch;
+    test.advance(1_000);
+    let commit = |test: &mut TestShard, offset| {
+        let caller = Caller { rejoins_in_background: true, ..caller(9) };
+        let response = test.call(GroupRequest::CommitOffsets(caller, position(Some(epoch), offset, -1)));
+        let GroupResponse::CommitOffsets(response) = response else { panic!("{response:?}") };
+        ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
+    };
+    assert_eq!([7, 700].map(|offset| commit(&mut test, offset)), [ErrorCode::UnknownMemberId; 2]);
+    assert_eq!(test.all_offsets(), [("t".to_owned(), 0, 100)]);
+    fetch(&mut test, epoch);
+    assert_eq!(commit(&mut test, 110), ErrorCode::None);
 }
 
 const NAMES: [&str; 3] = ["t", "u", "v"];
