@@ -249,6 +249,19 @@ fn the_factor_rises_over_racks_and_falls_to_replicas_in_sync() {
 }
 
 #[test]
+fn the_factor_of_a_renamed_topic_is_set_by_its_public_id() {
+    let mut world = World::new(12, &["", ""]);
+    let topic = world.topic("t", 1, 1);
+    let stored = world.image.topics.topic(topic).unwrap().clone();
+    for record in world.image.records_of_renaming(&stored, &TopicName::new("u").unwrap(), false) {
+        world.record(record);
+    }
+    world.goal(Goal::Replicas(topic.renamed("t", "u"), 2));
+    world.settle();
+    assert_eq!((world.counts(), world.open_goals()), (vec![1, 1], vec![]));
+}
+
+#[test]
 fn a_partition_whose_move_would_stop_its_producers_is_not_balanced() {
     let mut world = World::new(13, &[""]);
     world.config.min_insync_replicas = 2;

@@ -263,8 +263,9 @@ impl World {
             added.all(|broker| self.image.takes_replicas(*broker) && self.image.cluster.is_active(*broker)),
             "{planned:?}"
         );
-        let is_requested =
-            self.image.goals().any(|goal| matches!(goal, Goal::Replicas(topic, _) if topic == planned.topic));
+        let is_requested = self.image.goals().any(
+            |goal| matches!(goal, Goal::Replicas(topic, _) if self.image.stored_id(topic) == planned.topic),
+        );
         assert!(planned.from.len() == planned.to.len() || is_requested, "{planned:?}");
         if planned.reason >= Some(MoveReason::Rack) {
             assert!(self.racks_of(&planned.to) >= self.racks_of(&planned.from), "{planned:?}");
