@@ -88,6 +88,15 @@ impl Policy {
         }
     }
 
+    /// The same, but with the lower of each limit.
+    fn shortest(self, other: Self) -> Self {
+        Self {
+            retention_ms: self.retention_ms.min(other.retention_ms),
+            retention_bytes: self.retention_bytes.min(other.retention_bytes),
+            ..self.longest(other)
+        }
+    }
+
     /// The ways in which `after` keeps less than this policy.
     pub(super) fn causes(self, after: Self, now: Timestamp) -> Vec<Cause> {
         let causes = [
@@ -206,7 +215,11 @@ impl<'a> Change<'a> {
                 }
             })
         };
-        brokers.iter().map(with).reduce(Policy::longest).unwrap_or_else(|| with(&Defaults::new()))
+        // Without its dynamic value, a broker's longer retention no longer applies, even if its file has it too.
+        let unsets_one = matches!(self.resource, ConfigResource::Broker(_))
+            && self.operations.iter().any(|(_, operation)| *operation == ConfigOperation::Delete);
+        let combine = if unsets_one { Policy::shortest } else { Policy::longest };
+        brokers.iter().map(with).reduce(combine).unwrap_or_else(|| with(&Defaults::new()))
     }
 }
 
@@ -336,6 +349,8 @@ mod tests {
         let one = ConfigResource::Broker(BrokerId(1));
         assert_eq!(causes(&one, lowered(), &topic(&[]), &brokers), []);
         assert_eq!(causes(&one, lowered(), &topic(&[]), &brokers[..1]), older_than(1));
+        let extended = [broker("-1", &[(DynamicBroker, "-1")]), broker("2", &[])];
+        assert_eq!(causes(&one, ("log.retention.ms", Delete), &topic(&[]), &extended), older_than(2));
         let overridden = [broker("3", &[(DynamicDefaultBroker, "-1")])];
         assert_eq!(causes(&all, ("log.retention.ms", Delete), &topic(&[]), &overridden), older_than(3));
     }
