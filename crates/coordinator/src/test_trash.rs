@@ -45,7 +45,8 @@ impl TrashStep {
         let name = self.image().topics.topic(id).unwrap().name.clone();
         self.changes.deleted.insert((name, id));
         let sequence = self.image().trash.next_sequence();
-        self.with(&MetadataRecord::TopicTrashed { id, sequence, deleted_at: None })
+        let deleted_at = Some(self.wall);
+        self.with(&MetadataRecord::TopicTrashed { id, sequence, deleted_at })
     }
 
     pub(crate) fn undelete(mut self, id: TopicId, name: &str) -> Self {

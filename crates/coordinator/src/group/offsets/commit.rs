@@ -14,15 +14,12 @@ use klamm_protocol::messages::{
 };
 use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
-use super::placement::{Place, suspended_name};
+use super::placement::{Place, STALE_POSITION_MS_MAX, suspended_name};
 use super::step::OffsetStep;
 use crate::RequestId;
 use crate::group::caller::Committer;
 use crate::group::shard::{Membership, Step};
 use crate::group::{Caller, CommittedOffset, GroupId, GroupRecord, GroupResponse};
-
-/// How long after a swap a consumer may still hold records from before it: the default `max.poll.interval.ms`.
-const STALE_POSITION_MS_MAX: i64 = 300_000;
 
 /// One partition of an OffsetCommit or TxnOffsetCommit.
 struct Offered<'a> {

@@ -14,6 +14,8 @@ use crate::Context;
 use crate::group::CommittedOffset;
 
 pub(in crate::group) const SUSPENDED_PREFIX: &str = "__deleted.";
+/// How long a consumer may hold records of a topic that has lost its name: the default `max.poll.interval.ms`.
+pub(super) const STALE_POSITION_MS_MAX: i64 = 300_000;
 
 /// The name under which the offsets of `topic` are suspended.
 pub(super) fn suspended_name(topic: TopicId) -> TopicName {
@@ -129,7 +131,10 @@ impl GroupOffsets {
             .topic(offset.topic_id)
             .filter(|new| self.get(&new.name, partition).is_none())?;
         let old = context.deleted_namesake(new)?;
-        let epoch = offset.leader_epoch?;
+        // A topic that 0.5.0 has created begins at epoch 0, so the epoch alone is no proof.
+        let deleted_at = context.image.trash.topic(old.id)?.deleted_at;
+        let is_recent = deleted_at.is_none_or(|at| context.wall < at.plus_millis(STALE_POSITION_MS_MAX));
+        let epoch = offset.leader_epoch.filter(|_| is_recent)?;
         let is_old =
             epoch <= old.partition(partition)?.leader_epoch && epoch < new.partition(partition)?.leader_epoch;
         let suspended = &self.get(&suspended_name(old.id), partition)?.value;

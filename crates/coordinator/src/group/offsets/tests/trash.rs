@@ -161,13 +161,18 @@ fn commit_position(test: &mut TestShard, offset: i64, leader_epoch: i32) -> Erro
 
 #[test]
 fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch() {
-    for (is_member, leader_epoch, restored) in
-        [(true, 0, 120), (true, 1, 100), (true, -1, 100), (false, 0, 100)]
-    {
+    for (is_member, delay_ms, leader_epoch, restored) in [
+        (true, 0, 0, 120),
+        (true, 0, 1, 100),
+        (true, 0, -1, 100),
+        (false, 0, 0, 100),
+        (true, 300_000, 0, 100),
+    ] {
         let mut test = TestShard::new(GroupConfig::default());
         test.change_trash(|step| step.delete(id(1)).purge(id(1)).create(id(2), "t"));
         commit_position(&mut test, 100, 0);
         test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
+        test.advance(delay_ms);
         let epoch = is_member.then(|| beat(&mut test, "t", 0).member_epoch);
         for offset in [100, 120] {
             assert_eq!(test.send_commit(9, position(epoch, offset, leader_epoch)), [ErrorCode::None]);
