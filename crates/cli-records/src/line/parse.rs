@@ -324,7 +324,7 @@ impl Object<'_> {
             return Ok(self.as_written(name));
         }
         // A script has built this line from the decoded JSON, so the bytes are only a placeholder.
-        if is_encoded && has(names.decoded) && !has(names.schema_id) {
+        if is_encoded && has(names.decoded) && !has(names.schema_id) && !has(names.checksum) {
             record
                 .warnings
                 .push(format!("has {name}_decoded without {name}_schema_id, so {name} is ignored"));
