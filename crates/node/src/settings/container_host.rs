@@ -30,7 +30,7 @@ impl Mounts {
             let point = PathBuf::from(fields.next()?.replace(r"\040", " "));
             let storage = if point.parent().is_none() || file_system.starts_with("tmpfs ") {
                 Storage::Container
-            } else if root.split('/').any(is_generated_name) {
+            } else if root.trim_end_matches("/_data").rsplit('/').next().is_some_and(is_generated_name) {
                 Storage::AnonymousVolume
             } else {
                 Storage::Volume
