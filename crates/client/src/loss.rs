@@ -75,7 +75,8 @@ impl Loss {
             return Ok(Self::default());
         }
         let brokers = if change.needs_defaults() { settings_of_brokers(admin).await? } else { Vec::new() };
-        let defaults: Vec<_> = brokers.iter().map(|(id, entries)| change.defaults(*id, entries)).collect();
+        let defaults: Vec<_> =
+            brokers.iter().map(|(id, entries)| (*id, change.defaults(*id, entries))).collect();
         let names = match change.resource {
             ConfigResource::Topic(name) => vec![name.clone()],
             _ => admin.list_topics().await?.into_iter().map(|topic| topic.view.name).collect(),

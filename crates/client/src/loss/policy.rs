@@ -203,7 +203,7 @@ impl<'a> Change<'a> {
     }
 
     /// The policy of a topic after the change. `brokers` is empty unless the change needs their defaults.
-    pub(super) fn policy(self, topic: &[ConfigEntry], brokers: &[Defaults]) -> Policy {
+    pub(super) fn policy(self, topic: &[ConfigEntry], brokers: &[(BrokerId, Defaults)]) -> Policy {
         let with = |defaults: &Defaults| {
             Policy::read(|name| {
                 let entry = find(topic, name)?;
@@ -215,11 +215,18 @@ impl<'a> Change<'a> {
                 }
             })
         };
-        // Without its dynamic value, a broker's longer retention no longer applies, even if its file has it too.
-        let unsets_one = matches!(self.resource, ConfigResource::Broker(_))
-            && self.operations.iter().any(|(_, operation)| *operation == ConfigOperation::Delete);
-        let combine = if unsets_one { Policy::shortest } else { Policy::longest };
-        brokers.iter().map(with).reduce(combine).unwrap_or_else(|| with(&Defaults::new()))
+        let policy_of = |(_, defaults): &(BrokerId, Defaults)| with(defaults);
+        let combined = if let ConfigResource::Broker(changed) = self.resource {
+            // A longer retention on one broker applies only as a dynamic value, and not from its file.
+            let is_set = self.operations.iter().all(|(_, operation)| *operation != ConfigOperation::Delete);
+            let (dynamic, others): (Vec<_>, Vec<_>) =
+                brokers.iter().partition(|(id, _)| is_set && id == changed);
+            let shortest = others.into_iter().map(policy_of).reduce(Policy::shortest);
+            dynamic.into_iter().map(policy_of).chain(shortest).reduce(Policy::longest)
+        } else {
+            brokers.iter().map(policy_of).reduce(Policy::longest)
+        };
+        combined.unwrap_or_else(|| with(&Defaults::new()))
     }
 }
 
@@ -293,7 +300,7 @@ mod tests {
         let change = Change { resource, operations: &[(name.to_owned(), operation)] };
         assert!(change.may_delete());
         assert_eq!(change.needs_defaults(), !brokers.is_empty());
-        let defaults = (1..).map(BrokerId).zip(brokers).map(|(id, broker)| change.defaults(id, broker));
+        let defaults = (1..).map(BrokerId).zip(brokers).map(|(id, broker)| (id, change.defaults(id, broker)));
         Policy::current(topic).causes(change.policy(topic, &defaults.collect::<Vec<_>>()), NOW)
     }
 
@@ -351,6 +358,8 @@ mod tests {
         assert_eq!(causes(&one, lowered(), &topic(&[]), &brokers[..1]), older_than(1));
         let extended = [broker("-1", &[(DynamicBroker, "-1")]), broker("2", &[])];
         assert_eq!(causes(&one, ("log.retention.ms", Delete), &topic(&[]), &extended), older_than(2));
+        let unapplied = [extended[0].clone(), broker("-1", &[]), broker("2", &[])];
+        assert_eq!(causes(&one, lowered(), &topic(&[]), &unapplied), older_than(2));
         let overridden = [broker("3", &[(DynamicDefaultBroker, "-1")])];
         assert_eq!(causes(&all, ("log.retention.ms", Delete), &topic(&[]), &overridden), older_than(3));
     }
