@@ -131,7 +131,7 @@ impl GroupOffsets {
             .topic(offset.topic_id)
             .filter(|new| self.get(&new.name, partition).is_none())?;
         let old = context.deleted_namesake(new)?;
-        // A topic that 0.5.0 has created begins at epoch 0, so the epoch alone is no proof.
+        // A topic that 0.5.0 has created begins at the epoch of the deleted one, so the epoch alone is no proof.
         let deleted_at = context.image.trash.topic(old.id)?.deleted_at;
         let is_recent = deleted_at.is_none_or(|at| context.wall < at.plus_millis(STALE_POSITION_MS_MAX));
         let epoch = offset.leader_epoch.filter(|_| is_recent)?;
