@@ -345,7 +345,7 @@ impl Failure {
                 _ => "check the disk",
             },
             Self::Inspect(InspectError::Damaged(_)) => {
-                "`klamm log verify` on its directory explains the damage"
+                "`klamm log verify` on its directory explains the corruption"
             }
             Self::Inspect(InspectError::IsDirectory { .. }) => {
                 "name files in it, or check all of it with `klamm log verify`"

@@ -114,7 +114,7 @@ pub enum ConfigError {
     )]
     NoPlanner,
     /// `UNSUPPORTED_VERSION`: brokers of an earlier version would ignore the ACL.
-    #[error("an ACL for a network needs the feature {ACL_VERSION}; raise it with `klamm cluster upgrade`")]
+    #[error("CIDR ACLs need the feature {ACL_VERSION}; finalize the upgrade with `klamm cluster upgrade`")]
     NoNetworkAcls,
     /// `INVALID_UPDATE_VERSION`: a registry has reserved a schema id that is not above all earlier ones.
     #[error("schema ids up to {highest} may already be assigned")]

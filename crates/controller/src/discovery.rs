@@ -91,7 +91,7 @@ pub(crate) async fn ask_for_voters(
         return None;
     }
     tracing::warn!(
-        "the metadata log is damaged or lost; asking controller.quorum.bootstrap.servers for the voters"
+        "the metadata log is corrupt or lost; asking controller.quorum.bootstrap.servers for the voters"
     );
     let started = Instant::now();
     let mut pauses = klamm_rpc::jittered(Backoff::between_nodes());

@@ -105,7 +105,7 @@ pub(crate) fn metadata(command: MetadataCommand) -> ExitCode {
 fn back_up_to_stdout(node: NodeArgs) -> ExitCode {
     if io::stdout().is_terminal() {
         complain(
-            "a terminal would damage the backup; redirect it to a file, and run kubectl or docker without -t",
+            "a terminal would corrupt the backup; redirect it to a file, and run kubectl or docker without -t",
         );
         return ExitCode::from(EXIT_CONFIGURATION);
     }

@@ -153,7 +153,7 @@ pub enum ProducerError {
     SequenceReused { producer_id: ProducerId, sequence: i32 },
     /// The producer's last batches may be among damaged records. It can retry until the repair
     /// (`KAFKA_STORAGE_ERROR`).
-    #[error("the last batches of producer {producer_id} are not known until damaged records are repaired")]
+    #[error("the last batches of producer {producer_id} are not known until corrupt records are repaired")]
     HiddenByDamage { producer_id: ProducerId },
     /// The producer can retry once its transaction from before the topic's deletion has its marker
     /// (`NOT_ENOUGH_REPLICAS`).
@@ -169,7 +169,7 @@ pub enum ProducerError {
         since: Offset,
     },
     /// The batch belongs to a transaction that is not open, or has ended since (`INVALID_TXN_STATE`).
-    #[error("producer {producer_id} has no transaction open that the batch belongs to")]
+    #[error("producer {producer_id} has no open transaction for this batch")]
     TransactionNotOpen { producer_id: ProducerId },
     /// A marker came from a coordinator that has been replaced (`TRANSACTION_COORDINATOR_FENCED`).
     #[error("a marker of coordinator epoch {epoch} came after one of epoch {current}")]
@@ -218,10 +218,10 @@ pub enum ReadError {
         local_start_offset: Offset,
     },
     /// The bytes are damaged, and their segment will be examined (`KAFKA_STORAGE_ERROR`).
-    #[error("{path} is damaged at byte {position}: {reason}")]
+    #[error("{path} is corrupt at byte {position}: {reason}")]
     Corrupt { path: PathBuf, position: u64, reason: BatchError },
     /// The offset is in a damaged range that awaits repair (`KAFKA_STORAGE_ERROR`).
-    #[error("offset {offset} is in the damaged range {range}")]
+    #[error("offset {offset} is in the corrupt range {range}")]
     Damaged {
         /// The requested offset.
         offset: Offset,
@@ -251,7 +251,7 @@ pub enum LogError {
     #[error("{path} is in use by another process: stop that, or give another directory")]
     InUse { path: PathBuf },
     /// A small file that cannot be rebuilt is invalid.
-    #[error("{path} is damaged: {reason}")]
+    #[error("{path} is corrupt: {reason}")]
     Damaged { path: PathBuf, reason: String },
     /// An offset was given that the operation does not allow.
     #[error(

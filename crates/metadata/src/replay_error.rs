@@ -46,7 +46,7 @@ pub enum ReplayError {
     #[error("partition {partition} of topic {topic} does not exist")]
     UnknownPartition { topic: TopicId, partition: PartitionId },
     /// A new partition does not have the next number.
-    #[error("partition {partition} of topic {topic} does not follow its {next} partitions")]
+    #[error("partition {partition} of topic {topic} is out of order: expected partition {next}")]
     PartitionGap {
         topic: TopicId,
         partition: PartitionId,

@@ -149,7 +149,7 @@ impl Problem {
             }
             Self::Uncompared => "erase the keys again that were erased at the source lately".to_owned(),
             Self::Damaged(_) => {
-                "let a sound replica lead there, or pass it with `klamm mirror skip`".to_owned()
+                "let a healthy replica lead there, or skip it with `klamm mirror skip`".to_owned()
             }
             Self::Deleted => format!("{KEEP}, or {REPLACE}"),
             Self::OldFormat(_) => {
@@ -205,7 +205,7 @@ impl Problem {
                 write!(f, "the source has erased the record at offset {offset}, and the copy has missed that")
             }
             Self::Uncompared => f.write_str("the copy may have missed tombstones, and is not compared yet"),
-            Self::Damaged(offset) => write!(f, "the source's batch at offset {offset} is damaged"),
+            Self::Damaged(offset) => write!(f, "the source's batch at offset {offset} is corrupt"),
             Self::OldFormat(offset) => {
                 write!(f, "the batch at offset {offset} has a format from before Kafka 0.11")
             }

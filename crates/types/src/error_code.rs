@@ -56,7 +56,7 @@ error_codes! {
     #[default]
     None = 0, NONE, false, "no error";
     OffsetOutOfRange = 1, OFFSET_OUT_OF_RANGE, false, "the offset is outside the range that the broker keeps for the partition";
-    CorruptMessage = 2, CORRUPT_MESSAGE, true, "the record batch fails its checksum or is otherwise damaged";
+    CorruptMessage = 2, CORRUPT_MESSAGE, true, "the record batch fails its checksum or is otherwise corrupt";
     UnknownTopicOrPartition = 3, UNKNOWN_TOPIC_OR_PARTITION, true, "this broker does not host the topic or partition";
     InvalidFetchSize = 4, INVALID_FETCH_SIZE, false, "the requested fetch size is not valid";
     LeaderNotAvailable = 5, LEADER_NOT_AVAILABLE, true, "the partition has no leader at the moment";

@@ -138,7 +138,7 @@ def a_batch_that_is_damaged_at_the_source_is_passed(cluster: Cluster) -> None:
         segment.seek(segment.read().index(b"to-be-damaged"))
         segment.write(b"T")
     mirror.start()
-    cluster.expect("mirror-failed", saying="offset 10 is damaged").follow(when="it has none", fill=FILE)
+    cluster.expect("mirror-failed", saying="offset 10 is corrupt").follow(when="it has none", fill=FILE)
     mirror.rows("stop orders --quiet-seconds 0 --timeout 60")
 
     # The way back reads around the damage to find a key whose tombstone is gone here.

@@ -125,7 +125,7 @@ async fn an_interrupted_recovery_holds_its_objects_beyond_the_grace_and_skips_da
         .await;
     trim(&cluster, &witness, 10).await;
     until("the deletion of a later trim's objects", async || witness.keys().await.is_empty()).await;
-    expect(&cluster, "tier recover t --skip-damaged", 1, "-9 are damaged or gone");
+    expect(&cluster, "tier recover t --skip-damaged", 1, "-9 are corrupt or gone");
 
     // Without a hold the objects and their receipt go, and the new topic does not need them.
     let holds = store.keys(&format!("{}/holds", topic.key().topic)).await.unwrap();

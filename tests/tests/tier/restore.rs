@@ -325,7 +325,7 @@ async fn damage_in_the_store_is_named_before_anything_changes() {
     let cut_off = klamm_tier::backup::BackupName { offset: newest.offset.next(), ..newest }.key();
     objects.put(&cut_off, objects.get(&newest.key(), 0..100).await.unwrap()).await.unwrap();
     let (code, text) = restore(&cluster, &["--yes", "--skip-damaged"]);
-    assert!(code == Some(1) && text.contains("it is damaged") && text.contains(&newest.key()), "{text}");
+    assert!(code == Some(1) && text.contains("it is corrupt") && text.contains(&newest.key()), "{text}");
     assert_eq!(store.keys("owner").await.unwrap().len(), 1);
     assert!(!cluster.home(1).join("data").exists());
 

@@ -143,7 +143,7 @@ async fn a_value_that_differs_changes_nothing_and_its_alarm_has_the_remedy() {
     assert!(json.contains(r#""source":"properties""#) && json.contains(r#""from_cluster":true"#), "{json}");
     run("cluster health --wait 60").await;
     run("config set brokers min.insync.replicas=1").await;
-    run(&command_of_alarm(&cluster, 1, "overrides that and keeps less").await).await;
+    run(&command_of_alarm(&cluster, 1, "overrides that and retains less data").await).await;
     until_alarm(&cluster, "defaults-differ", None).await;
     run(&remedy).await;
 

@@ -104,7 +104,7 @@ async fn a_wrong_retention_and_a_trim_are_undone_in_a_copy_and_in_place() {
 
     until_planned(&copy, "anything", |plan| plan.starts_with("backup:")).await;
     wipe(&mut copy);
-    expect(&copy, &["--from", &url, "--yes"], 2, "belongs to a cluster");
+    expect(&copy, &["--from", &url, "--yes"], 2, "already used by a cluster");
     empty(&target).await;
     std::os::unix::fs::symlink(&root, store.file("link")).unwrap();
     for same in [store.file("link"), root.join("staging")] {

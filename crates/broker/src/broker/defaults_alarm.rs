@@ -125,7 +125,7 @@ fn of_override(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
     let adopted = file.without(DeletionDefaults::of_file(|_| None)).shared_with(image.stored_defaults()?);
     let longer = adopted.only_those_of(of_all).at_least(of_all).without(of_all);
     let message = format!(
-        "has {}, but the dynamic setting {} of all brokers overrides that and keeps less; correct the files, or \
+        "has {}, but the dynamic setting {} of all brokers overrides that and retains less data; correct the files, or \
          remove that setting",
         pairs(longer),
         pairs(of_all.only_those_of(longer))

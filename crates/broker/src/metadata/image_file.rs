@@ -35,7 +35,7 @@ impl ImageFile {
         let rest = bytes.strip_prefix(FORMAT).ok_or_else(|| invalid("it is no image of the metadata"))?;
         let checked =
             rest.split_first_chunk().filter(|(crc, body)| u32::from_be_bytes(**crc) == crc32c::crc32c(body));
-        let (_, body) = checked.ok_or_else(|| invalid("it is damaged or incomplete"))?;
+        let (_, body) = checked.ok_or_else(|| invalid("it is corrupt or incomplete"))?;
         let StoredImage { cluster_id, parts } = StoredImage::decode(bytes.slice_ref(body))?;
         let image = SnapshotReader::read_all(parts).map_err(|error| invalid(&error.to_string()))?;
         Ok(Self { cluster_id, image })

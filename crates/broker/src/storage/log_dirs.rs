@@ -268,7 +268,7 @@ fn log_report(report: &StartReport) {
                 if content.journal.is_damaged {
                     tracing::error!(
                         dir = %dir.path.display(),
-                        "the journal was damaged: logs in this directory may lack their last records"
+                        "the journal was corrupt: logs in this directory may lack their last records"
                     );
                 }
                 let logs = content.logs.iter().flat_map(|log| &log.result);

@@ -231,7 +231,7 @@ impl Shared {
             metrics.damaged_ranges.add(1);
             tracing::error!(
                 partition = %name, offsets = %range, dir = %log.log_dir().path().display(),
-                "log is damaged; copying these offsets from another replica"
+                "log is corrupt; copying these offsets from another replica"
             );
         }
         let peers = PeerReplicas::new(&self.calls, partition, &self.settings());
@@ -312,7 +312,7 @@ fn alarm(partition: &PartitionHandle, damage: &[DamagedRange], error: Option<&Re
         ),
         Some(error) => (AlarmCode::LogDamaged, format!("the repair has failed and is tried again: {error}")),
     };
-    let message = format!("the log of {name} is damaged{place}; {state}");
+    let message = format!("the log of {name} is corrupt{place}; {state}");
     let alarm = Alarm::new(code, message).with_partition(name.clone());
     match error {
         Some(RepairError::NoSoundCopy(range) | RepairError::PeersUnavailable(range)) => {

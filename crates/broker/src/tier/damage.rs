@@ -55,7 +55,8 @@ impl DamageWatch {
             let topic = &image.topics.topic(key.topic)?.name;
             let at = TopicPartition::new(topic.clone(), key.partition);
             let command = format!("klamm tier verify {topic}");
-            let message = format!("the object store cannot serve {at} {place}; `{command}` lists all damage");
+            let message =
+                format!("the object store cannot serve {at} {place}; `{command}` lists all corrupt objects");
             let mut alarm =
                 Alarm::new(AlarmCode::ObjectDamaged, message).with_partition(at).with_command(command);
             alarm.fields.offsets.clone_from(offsets);

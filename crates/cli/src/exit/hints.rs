@@ -144,7 +144,7 @@ pub(super) fn for_code(code: ErrorCode) -> &'static str {
             "it may have been done before the connection to the controller was lost, so check that before you try again"
         }
         ErrorCode::KafkaStorageError => {
-            "`klamm why` shows whether records are damaged, or a disk or the object store has failed"
+            "`klamm why` shows whether records are corrupt, or a disk or the object store has failed"
         }
         code if code.is_retriable() => "try again",
         _ => "the broker's log may show details",

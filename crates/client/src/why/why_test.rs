@@ -323,8 +323,8 @@ fn alarms_about_other_groups_and_partitions_are_dropped() {
         ("dead-letters-failing", letters("other", "u-0"), None, false),
         ("dead-letters-failing", for_several, Some("mine"), true),
         ("dead-letters-failing", "3 more alarms of this kind".to_owned(), Some("mine"), true),
-        ("log-damaged", "the log of t-0 is damaged".to_owned(), Some("mine"), true),
-        ("log-damaged", "the log of t-1 is damaged".to_owned(), Some("mine"), false),
+        ("log-damaged", "the log of t-0 is corrupt".to_owned(), Some("mine"), true),
+        ("log-damaged", "the log of t-1 is corrupt".to_owned(), Some("mine"), false),
         ("compaction-fails", "compacts neither u-0 nor any other replica".to_owned(), None, true),
         ("tiering-fails", "has failed to upload a segment of u-0".to_owned(), None, true),
     ] {

@@ -105,13 +105,13 @@ pub enum LogStoreError {
     Locked { path: PathBuf },
     /// The file with the vote is damaged. Without its vote a node might vote twice in a term, so it must not
     /// start. It can rejoin the quorum with an empty directory.
-    #[error("{path} is damaged: {source}")]
+    #[error("{path} is corrupt: {source}")]
     State { path: PathBuf, source: EnvelopeError },
     /// There are entries but no file with the vote; see [`State`](Self::State).
     #[error("{path} is missing, although the metadata log has segments")]
     StateMissing { path: PathBuf },
     /// Entries that had been flushed are damaged.
-    #[error("the metadata log is damaged at offsets {}", ranges.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
+    #[error("the metadata log is corrupt at offsets {}", ranges.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
     Damaged { ranges: Vec<DamagedRange> },
     /// The log does not start after the last purged entry.
     #[error("the metadata log starts at {log_start_offset}, but what precedes {expected} was purged")]

@@ -42,13 +42,13 @@ pub enum SnapshotStoreError {
     #[error("cannot {verb} {path}: {source}")]
     Io { verb: &'static str, path: PathBuf, source: io::Error },
     /// The header is damaged or has a newer version.
-    #[error("{path} is damaged: {source}")]
+    #[error("{path} is corrupt: {source}")]
     Header { path: PathBuf, source: EnvelopeError },
     /// The voters in the header are invalid.
-    #[error("{path} is damaged: {source}")]
+    #[error("{path} is corrupt: {source}")]
     Membership { path: PathBuf, source: EntryError },
     /// A frame is too long or incomplete, or its checksum does not match.
-    #[error("{path} is damaged at byte {position}")]
+    #[error("{path} is corrupt at byte {position}")]
     Frame {
         path: PathBuf,
         /// The position of the frame.

@@ -46,7 +46,7 @@ pub(crate) async fn open_or_set_aside(
                 let kept = set_aside(&log_dir).map_err(LogStoreError::from)?;
                 tracing::error!(
                     %error, kept,
-                    "the metadata log is damaged and was set aside; this controller gets the metadata from the other voters"
+                    "the metadata log is corrupt and was set aside; this controller gets the metadata from the other voters"
                 );
                 open_store(log_dir, segment_bytes)
             };

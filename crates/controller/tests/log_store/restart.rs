@@ -188,7 +188,7 @@ fn a_damaged_or_missing_vote_file_is_refused_by_name() {
     fs.flip(&path, 20, 1).unwrap();
     let error = rejection(&fs);
     assert!(matches!(&error, LogStoreError::State { path: named, .. } if *named == path), "{error}");
-    assert!(error.to_string().contains("/data/__cluster_metadata-0/quorum-state is damaged"), "{error}");
+    assert!(error.to_string().contains("/data/__cluster_metadata-0/quorum-state is corrupt"), "{error}");
     fs.remove_file(&path).unwrap();
     let error = rejection(&fs);
     assert!(matches!(&error, LogStoreError::StateMissing { path: named } if *named == path), "{error}");
@@ -209,7 +209,7 @@ fn a_damaged_entry_that_was_promised_is_refused() {
         Ok(store) => block_on(store.reader().try_get_log_entries(..)).unwrap_err().to_string(),
         Err(error) => error.to_string(),
     };
-    assert!(error.contains("entry 0") || error.contains("damaged"), "{error}");
+    assert!(error.contains("entry 0") || error.contains("corrupt"), "{error}");
 }
 
 /// Above the recovery point, damage looks like a torn write; but committed entries had been flushed.

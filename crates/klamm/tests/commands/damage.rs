@@ -37,11 +37,11 @@ fn each_of_25_damaged_partitions_has_its_alarm_and_its_offsets() {
         let accept = |offsets| format!("partition accept-loss t-{partition} --offsets {offsets} --dry-run");
         assert_eq!(cluster.rows(&words(&accept("0..9")))[0]["lost"], json!(["0..1"]), "t-{partition}");
         let refusal = cluster.rejected(&words(&accept("50..60")), 2);
-        assert!(refusal.contains("no sound copy of the offsets 0..1"), "{refusal}");
+        assert!(refusal.contains("no healthy copy of the offsets 0..1"), "{refusal}");
     }
     // The alarms are sorted as texts, so this partition comes last.
     let why = printed("why t-9");
-    assert!(why.starts_with("no-sound-copy: broker 1: the log of t-9 is damaged"), "{why}");
+    assert!(why.starts_with("no-sound-copy: broker 1: the log of t-9 is corrupt"), "{why}");
     assert!(why.contains("docs/operate/damaged-files.md") && !why.contains("more alarms"), "{why}");
     cluster.done(&words("partition accept-loss t-9 --offsets 0..1 --yes"));
     wait_for("the repair", || has_others(4));

@@ -125,7 +125,7 @@ fn damage_ends_with_one_and_says_where() {
     let table = log("verify", data.path(), &[]);
     assert_eq!(table.status.code(), Some(1));
     assert!(stdout(&table).contains("00000000000000000000.log, byte 0, offset 0: record batch has crc"));
-    assert!(stderr(&table).contains("is damaged (1 errors)"));
+    assert!(stderr(&table).contains("is corrupt (1 errors)"));
     let json = log("verify", &data.path().join("orders-0"), &["--output", "json"]);
     let [report] = &json_lines(&json)[..] else { panic!("one object") };
     let finding = &report["findings"][0];

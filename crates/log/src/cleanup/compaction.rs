@@ -87,7 +87,7 @@ pub enum CleaningError {
     #[error("the compaction was stopped")]
     Aborted,
     /// A part of the log is damaged, and waits for its repair.
-    #[error("offsets {0} are damaged")]
+    #[error("offsets {0} are corrupt")]
     Damaged(crate::DamagedRange),
     /// A batch cannot be rebuilt.
     #[error("a batch cannot be written: {0}")]

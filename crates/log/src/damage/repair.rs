@@ -32,10 +32,10 @@ pub struct Repaired {
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// All other replicas have responded, and none can read these offsets.
-    #[error("no replica has a sound copy of offsets {0}")]
+    #[error("no replica has a healthy copy of offsets {0}")]
     NoSoundCopy(DamagedRange),
     /// The replicas that have responded cannot read these offsets.
-    #[error("no replica that responds has a sound copy of offsets {0}")]
+    #[error("no replica that responds has a healthy copy of offsets {0}")]
     PeersUnavailable(DamagedRange),
     /// The copy could not be written, or a log has changed meanwhile.
     #[error(transparent)]

@@ -369,7 +369,7 @@ impl Problem {
             | Self::OffsetEntryWrong { .. }
             | Self::TimeEntryWrong { .. }
             | Self::TimeEntryPastEnd => INDEX_WRONG,
-            Self::AbortMarkerGone => "compaction has removed it, or damage hides it",
+            Self::AbortMarkerGone => "compaction has removed it, or corruption hides it",
             Self::AbortWithoutMarker { .. }
             | Self::AbortStartWrong { .. }
             | Self::AbortStableOffsetWrong { .. }
@@ -386,7 +386,7 @@ impl Problem {
                 "records that had been durable are gone: take them from another replica"
             }
             Self::NotAsClosed { .. } => {
-                "something has written since, or offsets in the log or the checkpoint are damaged"
+                "something has written since, or offsets in the log or the checkpoint are corrupt"
             }
             Self::HighWatermarkPastEnd { .. } => {
                 "committed records are not here: take them from another replica"

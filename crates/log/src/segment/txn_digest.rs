@@ -38,7 +38,7 @@ impl Segment {
     pub(crate) fn aborted_txns(&self) -> Result<Vec<AbortedTxn>, StorageError> {
         self.sound_txns()?.ok_or_else(|| {
             self.condition.suspect();
-            let source = io::Error::new(io::ErrorKind::InvalidData, "it is damaged and will be rebuilt");
+            let source = io::Error::new(io::ErrorKind::InvalidData, "it is corrupt and will be rebuilt");
             StorageError { verb: "use", path: self.txns.file().path(), source }
         })
     }

@@ -821,7 +821,7 @@ fn a_damaged_batch_is_not_copied() {
     bed.fs.flip(Path::new("/data/orders-3/00000000000000000000.log"), 65, 1).unwrap();
     let refused = bed.cleaner.clean(&log, bed.now, &mut ());
     assert!(
-        matches!(&refused, Err(CleaningError::Log(error)) if error.to_string().contains("damaged")),
+        matches!(&refused, Err(CleaningError::Log(error)) if error.to_string().contains("corrupt")),
         "{refused:?}"
     );
     assert_eq!(bed.leftovers(), [] as [String; 0]);

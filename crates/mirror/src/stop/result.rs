@@ -63,7 +63,7 @@ pub enum StopError {
     Mirror(#[from] MirrorError),
     #[error("topic {0} is not replicated by this mirror")]
     NoCopy(TopicName),
-    #[error("there is nothing to stop: this cluster has no copy that the file selects")]
+    #[error("there is nothing to stop: the mirror configuration selects no mirrored topic of this cluster")]
     Nothing,
     #[error("{0}")]
     Blocked(Obstacle),

@@ -549,7 +549,7 @@ fn of_broker_counters(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Re
         ("broker_isr_expands", "In-sync sets that grew", &metrics.isr_expands),
         ("broker_isr_shrinks", "In-sync sets that shrank", &metrics.isr_shrinks),
         ("broker_failed_appends", "Appends refused or not acknowledged", &metrics.failed_appends),
-        ("broker_damaged_ranges", "Ranges of offsets in which damage was found", &metrics.damaged_ranges),
+        ("broker_damaged_ranges", "Ranges of offsets in which corruption was found", &metrics.damaged_ranges),
         ("broker_repaired_segments", "Segments that repairs have replaced", &metrics.repaired_segments),
         (
             "broker_repair_bytes_in",

@@ -46,7 +46,9 @@ pub enum RestoreError {
          in klamm.remote.url"
     )]
     TargetIsSource { store: String },
-    #[error("{store} belongs to a cluster: it has {key}; give this node an empty prefix in klamm.remote.url")]
+    #[error(
+        "{store} is already used by a cluster (found {key}); give this node an empty prefix in klamm.remote.url"
+    )]
     TargetInUse { store: String, key: String },
     #[error("{store} has no backup; check {setting}")]
     NoBackup { store: String, setting: &'static str },

@@ -152,7 +152,7 @@ impl ProtobufDecoder {
         if let ([0, rest @ ..], Some(first)) = (indexes, self.layout.top_level.first()) {
             return Ok(Named { first: *first, second: None, rest });
         }
-        let damaged = || Problem::Invalid("the path to the message's type is damaged".to_owned());
+        let damaged = || Problem::Invalid("the path to the message's type is corrupt".to_owned());
         let (path, rest) = path(indexes).ok_or_else(damaged)?;
         let mut types =
             [true, false].into_iter().filter_map(|counts_entries| self.find(&path, counts_entries));

@@ -30,7 +30,7 @@ const SECRET_LEN_MIN: usize = 32;
 pub enum BackupError {
     #[error("it is not a backup, or one of a newer release")]
     UnknownFormat,
-    #[error("it is damaged or has been altered")]
+    #[error("it is corrupt or has been altered")]
     Damaged,
     #[error("it is encrypted, and klamm.remote.backup.key.file is not set")]
     NoKey,

@@ -174,7 +174,7 @@ async fn a_loss_without_a_sound_copy_is_reported_until_it_is_accepted() {
     let alarms =
         metric(&cluster.admin_endpoint(1), "klamm_broker_active_alarms{code=\"no-sound-copy\"}").await;
     assert_eq!(alarms, Ok(1));
-    assert!(cluster.node(1).log_end(1000).contains("no replica has a sound copy of offsets 3..6"));
+    assert!(cluster.node(1).log_end(1000).contains("no replica has a healthy copy of offsets 3..6"));
 
     let narrow = ["partition", "accept-loss", "orders-0", "--offsets", "3..5", "--yes"];
     let output = Verbs::at(&cluster, 1).run(&narrow).await;
@@ -237,12 +237,12 @@ async fn a_reassignment_does_not_remove_the_last_sound_copy() {
     scrub_now(&cluster).await;
     cluster.node(2).pause().unwrap();
     flip(&segment(&cluster, 1, 3), 1000);
-    until_logged(&mut cluster, 1, "log is damaged").await;
+    until_logged(&mut cluster, 1, "log is corrupt").await;
     let admin = Admin::new(cluster.client_at(1));
     let moves = [(orders(), Some(vec![broker(1)]))];
     let reassign = async || admin.reassign(&moves).await.map_err(|error| error.to_string());
     wait_for("the reassignment", 120 * SECOND, reassign).await.unwrap();
-    until_logged(&mut cluster, 1, "no replica has a sound copy").await;
+    until_logged(&mut cluster, 1, "no replica has a healthy copy").await;
     cluster.node(2).resume().unwrap();
 
     wait_repaired(&cluster, 1, 1).await;
@@ -355,7 +355,7 @@ async fn records_that_only_a_damaged_journal_had_come_from_the_other_replicas() 
     }
     flip(&cluster.home(3).join("data/append-journal"), 12);
     cluster.node(3).restart().unwrap();
-    until_logged(&mut cluster, 3, "the journal was damaged").await;
+    until_logged(&mut cluster, 3, "the journal was corrupt").await;
     until_internal_logs_are_equal(&cluster).await;
     health_with(&cluster, "").await;
 }

@@ -152,7 +152,9 @@ async fn replicas_move_between_directories_under_load_and_kills() {
     assert_nothing_lost(&client, &writers.stop().await).await;
     let logged = cluster.node(1).log_end(10_000);
     assert!(
-        !["damaged", "are lost", "is missing", "has failed"].iter().any(|text| logged.contains(text)),
+        !["damaged", "corrupt", "are lost", "is missing", "has failed"]
+            .iter()
+            .any(|text| logged.contains(text)),
         "{logged}"
     );
 }

@@ -37,7 +37,7 @@ pub(super) fn run(args: &DumpArgs, stdout: &mut impl Write) -> Exit {
         match print_file(stdout, path, options).map_err(Failure::from) {
             Ok(true) => {
                 say(&format!(
-                    "{} is damaged: `klamm log verify` on its directory explains the damage",
+                    "{} is corrupt: `klamm log verify` on its directory explains the corruption",
                     path.display()
                 ));
                 exit = exit.max(Exit::Failed);

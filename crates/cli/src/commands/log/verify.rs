@@ -43,7 +43,7 @@ fn show(args: &VerifyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     if exit == Exit::Failed {
         let dir = args.dir.display();
         say(&format!(
-            "{dir} is damaged ({} errors): see the report for details and what to do",
+            "{dir} is corrupt ({} errors): see the report for details and what to do",
             report.errors
         ));
     }

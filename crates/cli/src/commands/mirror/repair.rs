@@ -200,7 +200,7 @@ impl From<RepairError> for Failure {
             RepairError::Stopped(_) => {
                 "for a new copy, save its records, delete it here, and run this command again"
             }
-            RepairError::UnknownEnd(..) => "name the offset of the next sound batch with --to-offset",
+            RepairError::UnknownEnd(..) => "name the offset of the next intact batch with --to-offset",
             RepairError::OpenTransaction(_) => {
                 "let the copy begin after them, with `klamm mirror restart --from-offset`"
             }

@@ -170,7 +170,7 @@ fn lost_within(
     match reported.first() {
         Some(lost) if within.is_empty() => Err(Failure::Usage {
             message: format!(
-                "{at} has no sound copy of the offsets {lost}, and {accepted} does not include them all"
+                "{at} has no healthy copy of the offsets {lost}, and {accepted} does not include them all"
             ),
             hint: "give --offsets as `klamm why TOPIC-N` shows them",
         }),

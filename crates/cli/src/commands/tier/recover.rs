@@ -223,7 +223,7 @@ async fn copy(
             let gap = offsets(gap.start.0, gap.end.0);
             progress
                 .borrow_mut()
-                .say(&format!("{at}: the offsets {gap} are damaged or gone, and are left out"));
+                .say(&format!("{at}: the offsets {gap} are corrupt or gone, and are skipped"));
             exit = Exit::Failed;
         }
         let waits = if step.end == end { "; waiting for the new topic's uploads" } else { "" };
@@ -251,9 +251,10 @@ fn failed(recovery: &Recovery, error: ClientError) -> Failure {
     let reason = printable(refusal.message.as_deref().unwrap_or_default());
     let (message, hint) = match refusal.code {
         ErrorCode::TopicAlreadyExists => (reason, "choose another name with --as"),
-        ErrorCode::InvalidRecord => {
-            (format!("partition {partition}: {reason}"), "put the object back, or go on with --skip-damaged")
-        }
+        ErrorCode::InvalidRecord => (
+            format!("partition {partition}: {reason}"),
+            "put the object back, or continue with --skip-damaged",
+        ),
         ErrorCode::InvalidRequest => {
             ("this cluster cannot recover records".to_owned(), "upgrade its brokers")
         }

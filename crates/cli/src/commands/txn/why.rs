@@ -136,7 +136,7 @@ impl OpenRow {
             ],
             (Status::Hanging, _) => vec![
                 Remedy::new()
-                    .act("make sure that you may describe all transactional ids; otherwise a sound transaction looks the same")
+                    .act("make sure that you may describe all transactional ids; otherwise a healthy transaction looks the same")
                     .run(format!("klamm txn abort --hanging {at}  # discards its records"))
                     .costing("it loses the uncommitted records of the transaction in this partition"),
             ],

@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_damaged_log_has_the_offsets_of_its_command() {
-        let message = "the log of a-1-11 is damaged at offsets 0..9; all that is left is \
+        let message = "the log of a-1-11 is corrupt at offsets 0..9; all that is left is \
                        `klamm partition accept-loss a-1-11 --offsets 3..6`, which loses these records";
         let partition = TopicPartition::parse_dir_name("a-1-11");
         let expected =

@@ -53,7 +53,7 @@ async fn create(cluster: &Arc<Cluster>, creations: Vec<AclCreation>) -> Vec<Resu
             return Ok(acl);
         }
         let reason = format!(
-            "an ACL for a network needs the feature {ACL_VERSION}; raise it with `klamm cluster upgrade`"
+            "CIDR ACLs need the feature {ACL_VERSION}; finalize the upgrade with `klamm cluster upgrade`"
         );
         Err(ApiError::new(ErrorCode::UnsupportedVersion, reason))
     };

@@ -160,7 +160,7 @@ fn a_quorum_of_controllers_is_replaced_under_running_brokers() {
     }
     assert!(nodes.refusal(1, recover).contains("give --from a backup"));
     fs::write(nodes.home(1).join("metadata.backup"), &fs::read(&backup).unwrap()[..100]).unwrap();
-    assert!(nodes.refusal(1, from_backup).contains("damaged or incomplete"));
+    assert!(nodes.refusal(1, from_backup).contains("corrupt or incomplete"));
     fs::copy(&backup, nodes.home(1).join("metadata.backup")).unwrap();
     nodes.on(1, from_backup);
     nodes.up(&[1, 2, 3]);

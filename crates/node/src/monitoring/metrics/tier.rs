@@ -79,7 +79,7 @@ fn write_reads(remote: &Remote, samples: &mut Samples<'_, '_>) -> fmt::Result {
     )?;
     let help = "Reads from the object store that wait for room in the cache, or for the quota";
     samples.gauge("remote_queued_loads", help, signed(stats.queued_loads))?;
-    let help = "Reads from the object store that failed, or found an object damaged";
+    let help = "Reads from the object store that failed, or found a corrupt object";
     samples.counter("remote_failed_loads", help, stats.failed_loads)?;
     samples.counter("remote_served_bytes", "Bytes of remote records that were read", stats.served_bytes)
 }
