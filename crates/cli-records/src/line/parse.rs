@@ -343,12 +343,7 @@ impl Object<'_> {
                     .warnings
                     .push(format!("has its {name} only as JSON, which is sent without its schema"));
             }
-            // A script may instead have put JSON text there.
-            let is_json_text = |text: &str| match has(names.checksum) {
-                true => serde_json::from_str::<IgnoredAny>(text).is_ok(),
-                false => json_text::members(text.as_bytes()).is_some(),
-            };
-            let is_string = self.text(name).is_some_and(|text| !is_json_text(text));
+            let is_string = self.is_plain_string(names);
             return Ok(if is_decoded && is_encoded && is_string { self.as_written(name) } else { bytes });
         };
         if has(names.hex) && !has(names.schema_id) && !has(names.checksum) {
@@ -382,6 +377,14 @@ impl Object<'_> {
             record.former_value.clone_from(&bytes);
         }
         Ok(bytes)
+    }
+
+    /// Whether the key or value is a string, and not JSON text that a script has put there.
+    fn is_plain_string(&self, names: &Members) -> bool {
+        self.text(names.content).is_some_and(|text| match self.parsed.contains_key(names.checksum) {
+            true => serde_json::from_str::<IgnoredAny>(text).is_err(),
+            false => json_text::members(text.as_bytes()).is_none(),
+        })
     }
 
     /// A key or value that is not a string is taken as its JSON. An edit may have left the old encoding beside it.
