@@ -45,6 +45,9 @@ async fn a_key_whose_tombstone_came_and_went_while_uploads_were_down_is_not_rest
     topic.produce(0..15).await;
     until_uploaded(&cluster, topic.at(), 15).await;
     topic.set(&[("remote.log.copy.disable", "true")]).await;
+    // This ends an upload that is already due, which would still take the tombstone along.
+    cluster.node(1).kill().unwrap();
+    start_all(&mut cluster).await;
     delete_first_key(&topic, 15).await;
     until_removed(&cluster, &topic, 15).await;
     cluster.node(1).kill().unwrap();
