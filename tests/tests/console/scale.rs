@@ -112,6 +112,9 @@ async fn no_page_waits_for_the_whole_cluster(broker: &LargeBroker, browser: &Bro
     let topics = browser.see("/topics", "1–50 of at least 100").await;
     assert!(topics.contains("Still loading: the rest of the topics") && topics.contains(">200<"), "{topics}");
     for (path, text) in PAGES {
+        // A console reports a held request as unanswered after five seconds, and all pages together may take longer.
+        let browser = Browser::without_history(vec![broker.endpoint.clone()]).await;
+        browser.see("/topics", "1–50 of at least 100").await;
         let page = browser.get_once(path).await;
         assert!(is_loading(&page) || page.body.contains(text), "{path}: {page:?}");
         for claim in ["All is well", "No group has", "No topic has", "Nothing has this", "No ACL"] {
