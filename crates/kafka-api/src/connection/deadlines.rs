@@ -25,7 +25,12 @@ impl ProgressWindow {
         Self::requiring(PROGRESS_BYTES_MIN, now, length)
     }
 
-    pub(crate) fn requiring(bytes_min: usize, now: Instant, length: Duration) -> Self {
+    /// Requests that share a slow link must all finish, so a small one needs only a twentieth of its bytes.
+    pub(crate) fn for_request(len: usize, now: Instant, length: Duration) -> Self {
+        Self::requiring(PROGRESS_BYTES_MIN.min(len / 20), now, length)
+    }
+
+    fn requiring(bytes_min: usize, now: Instant, length: Duration) -> Self {
         Self { length, ends: now + length, moved: 0, bytes_min }
     }
 
@@ -86,6 +91,18 @@ mod tests {
         assert_eq!(window.ends(), start + 30 * second);
         window.moved(start + 29 * second, 64 << 10);
         assert_eq!(window.ends(), start + 59 * second);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_request_makes_progress_whatever_its_size() {
+        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        for (len, enough) in [(100_000, 5_000), (30 << 20, 64 << 10)] {
+            let mut window = ProgressWindow::for_request(len, start, 5 * second);
+            window.moved(start + second, enough - 1);
+            assert_eq!(window.ends(), start + 5 * second);
+            window.moved(start + second, 1);
+            assert_eq!(window.ends(), start + 6 * second);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -29,7 +29,7 @@ const HEAD_LEN: usize = 512;
 /// A connection gets this much outside of the pools, as much as the first buffer of a [`FrameDecoder`] has. So a heartbeat
 /// never waits for the memory of producers.
 const FIRST_LEN: usize = 4 << 10;
-/// While others wait for its memory, a twentieth of a request must arrive in each such part of the read timeout.
+/// While others wait for its memory, a request must make progress in each such part of the read timeout.
 const WINDOWS_PER_READ_TIMEOUT: u32 = 6;
 /// How often a large request that waits tries again to borrow.
 const BORROW_INTERVAL: Duration = Duration::from_millis(250);
@@ -213,7 +213,7 @@ impl RequestReader {
         let read = if let Some(single) = &mut self.single {
             if let Some(permit) = permit {
                 let progress =
-                    ProgressWindow::requiring(single.whole_len / 20, Instant::now(), self.progress_window);
+                    ProgressWindow::for_request(single.whole_len, Instant::now(), self.progress_window);
                 single.admission = Some((permit, progress));
             }
             single.read(socket)

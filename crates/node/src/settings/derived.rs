@@ -519,7 +519,7 @@ mod tests {
     fn the_limits_of_clients_follow_the_memory_budget_and_the_given_settings() {
         let server = |bytes, given: &[&str]| socket_server(&load(given).settings, MemoryBudget { bytes });
         let large = server(8 << 30, &["socket.receive.buffer.bytes=-1"]);
-        for (budget, expected) in [(256, [15, 32]), (1_024, [106, 533]), (4_096, [234, 1_173])] {
+        for (budget, expected) in [(256, [31, 32]), (1_024, [106, 533]), (4_096, [234, 1_173])] {
             let config = server(budget << 20, &["socket.request.max.bytes=33554432"]);
             assert_eq!([config.ordinary_request_bytes() >> 20, config.large_request_bytes() >> 20], expected);
         }

@@ -57,7 +57,7 @@ impl MemoryBudget {
             // Large requests hold their memory while they cross slow links, so they need most of a mid-sized node.
             Requests => {
                 let spare = self.bytes.saturating_sub(OTHER_WORK_BYTES);
-                return spare.clamp(self.bytes / 16 * 3, OTHER_WORK_BYTES + self.bytes / 4);
+                return spare.clamp(self.bytes / 4, OTHER_WORK_BYTES + self.bytes / 4);
             }
             SocketBuffers => 6,
             LargestMessage => 4,
