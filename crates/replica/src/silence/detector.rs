@@ -157,7 +157,12 @@ impl SilenceDetector {
         for &id in watched {
             let peer = self.peers.entry(id).or_default();
             peer.is_either_busy = peer.last_response.is_busy || self.busyness.since().is_some();
-            let interval_ms = if peer.is_either_busy { BUSY_PING_INTERVAL_MS } else { PING_INTERVAL_MS };
+            let interval_ms = match peer.stage {
+                // A peer that is back just before the timeout must get a ping in time.
+                Stage::Suspected => ALERT_TICK_MS,
+                _ if peer.is_either_busy => BUSY_PING_INTERVAL_MS,
+                _ => PING_INTERVAL_MS,
+            };
             let is_due = peer.last_ping.is_none_or(|last| now.millis_since(last) >= interval_ms);
             if is_due && !peer.is_ping_pending {
                 (peer.last_ping, peer.is_ping_pending) = (Some(now), true);

@@ -107,6 +107,21 @@ fn errors_are_silence_only_while_another_peer_responds() {
 }
 
 #[test]
+fn a_proxy_that_is_back_just_before_the_timeout_causes_no_report() {
+    let mut watch = Watch::new();
+    while watch.now.0 < 3_000 {
+        for action in watch.detector.tick(watch.now, &[TWO, THREE]) {
+            match action {
+                Action::Ping(TWO) if watch.now.0 < 1_580 => watch.detector.on_error(TWO, watch.now),
+                Action::Ping(peer) => watch.detector.on_response(peer, calm(600), Duration::ZERO),
+                other => assert_eq!(other, Action::Suspect(TWO)),
+            }
+        }
+        watch.now = watch.detector.next_tick().unwrap();
+    }
+}
+
+#[test]
 fn only_a_peer_that_has_agreed_is_reported_and_not_before_its_own_timeout() {
     let mut watch = Watch { detector: SilenceDetector::new(600), now: Timestamp(0) };
     assert_eq!(watch.run_until(5_000, &[]), [], "they have never responded");
