@@ -111,7 +111,8 @@ impl Log {
     pub(crate) fn notify_listener(&self) {
         let listener = self.flush.listener.lock().clone();
         if let Some(FlushListener(listener)) = listener {
-            listener(self.flushed_end_offset());
+            // The listener may wait for a busy partition, which does not make this flush stuck.
+            klamm_os::Operation::outside(|| listener(self.flushed_end_offset()));
         }
     }
 }

@@ -14,7 +14,7 @@ use klamm_control::ControlConfig;
 use klamm_controller::ControllerSupervision;
 use klamm_os::ThreadProgress;
 use klamm_replica::watchdog::{Peers, Pending, SAMPLE_MS, Verdict, Watchdog, Work};
-use klamm_rpc::{ProbeOutcome, probe_node};
+use klamm_rpc::{NodeAddress, ProbeOutcome, probe_node};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -63,6 +63,7 @@ pub(crate) fn start(
         progress: Vec::new(),
         survey: None,
         verdict: Verdict::default(),
+        successor: None,
     };
     let (sender, watched) = watch::channel(Watched::default());
     let started = Builder::new_current_thread().enable_all().build().and_then(|runtime| {
@@ -90,6 +91,8 @@ struct WatchdogTask {
     /// The last answers of the peers, while there is something to decide.
     survey: Option<(Instant, Peers)>,
     verdict: Verdict,
+    /// The voter that was last asked to take over during this stall.
+    successor: Option<NodeAddress>,
 }
 
 impl WatchdogTask {
@@ -163,7 +166,7 @@ impl WatchdogTask {
     }
 
     async fn act(&mut self, roles: &Watched) {
-        let is_due = self.rules.verdict(Peers { working: 1, stalled: 0 }) != Verdict::default();
+        let is_due = self.rules.verdict(Peers { working: 1, ..Peers::default() }) != Verdict::default();
         self.survey.take_if(|_| !is_due);
         let is_surveyed = is_due && self.survey.is_none_or(|(at, _)| at.elapsed() >= SURVEY_INTERVAL);
         if is_surveyed {
@@ -195,9 +198,11 @@ impl WatchdogTask {
                 tracing::warn!("this broker makes no progress; it is fenced until it does");
             }
         }
+        self.successor.take_if(|_| !verdict.resigns_controller);
         if let Some(controller) =
             roles.controller.as_ref().filter(|_| verdict.resigns_controller && is_surveyed)
             && let Ok(Some(successor)) = timeout(SAMPLE_INTERVAL, controller.resign()).await
+            && self.successor.replace(successor.clone()).as_ref() != Some(&successor)
         {
             tracing::warn!(%successor, "this controller makes no progress; another voter takes over");
         }
@@ -215,9 +220,8 @@ async fn survey(roles: &Watched) -> Peers {
     for outcome in join_all(addresses.iter().map(|address| probe_node(address, PEER_TIMEOUT))).await {
         match outcome {
             ProbeOutcome::Answered { is_stalled: true, .. } | ProbeOutcome::Silent => peers.stalled += 1,
-            ProbeOutcome::Answered { .. } | ProbeOutcome::Closed | ProbeOutcome::Foreign => {
-                peers.working += 1;
-            }
+            ProbeOutcome::Answered { .. } | ProbeOutcome::Closed => peers.working += 1,
+            ProbeOutcome::Foreign => peers.unknown += 1,
             ProbeOutcome::Unreachable => {}
         }
     }

@@ -80,6 +80,25 @@ impl Operation {
         Self(PhantomData)
     }
 
+    /// Shows that a thread which polls for a lock holds none, unless it is in an operation. That is no step of it, so
+    /// a cycle of locks is stuck.
+    pub fn on_poll() {
+        mark(|marks| _ = marks.operations.fetch_add((marks.depth.load(Relaxed) == 0).into(), Relaxed));
+    }
+
+    /// Runs `work` outside of the current operation, which must hold no lock meanwhile.
+    pub fn outside(work: impl FnOnce()) {
+        /// Enters the operation again, also after a panic.
+        struct Resume(u32);
+        impl Drop for Resume {
+            fn drop(&mut self) {
+                mark(|marks| marks.depth.store(self.0, Relaxed));
+            }
+        }
+        let _resume = Resume(MARKS.try_with(|marks| marks.depth.swap(0, Relaxed)).unwrap_or(0));
+        work();
+    }
+
     /// Runs one read from a file, as a step of the current operation if there is one.
     pub fn read<T>(read: impl FnOnce() -> T) -> T {
         mark(|marks| marks.is_reading.store(true, Relaxed));
@@ -124,6 +143,10 @@ mod tests {
     fn an_operation_outlasts_a_nested_one_and_advances_with_each_read() {
         let outer = Operation::begin();
         drop(Operation::begin());
+        let before = own();
+        Operation::on_poll();
+        Operation::outside(|| assert!(!own().is_in_operation));
+        assert_eq!(own(), before);
         let during = Operation::read(own);
         assert!(during.is_in_operation && during.is_reading);
         assert!(own().steps > during.steps && !own().is_reading);

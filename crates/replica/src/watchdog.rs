@@ -94,6 +94,8 @@ pub struct Pending {
 pub struct Peers {
     pub working: usize,
     pub stalled: usize,
+    /// Behind a proxy that does not pass the question on. They may take a role, but may also be stalled.
+    pub unknown: usize,
 }
 
 impl Peers {
@@ -200,10 +202,12 @@ impl Watchdog {
         let overdue = self.stalls.iter().filter(|(key, _)| key.0 != Work::Read);
         let overdue =
             overdue.map(|(key, stall)| stall.blocked_ms.saturating_sub(self.limit_ms(key.0.timeouts())));
-        let overdue_ms = overdue.max().unwrap_or(0);
+        let may_be_shared = peers.unknown > 0 && peers.working == 0;
+        let overdue_ms = overdue.max().filter(|_| !may_be_shared).unwrap_or(0);
+        let has_successor = peers.working + peers.unknown > 0;
         Verdict {
-            resigns_controller: peers.working > 0 && cannot_decide,
-            fences_broker: peers.working > 0 && stuck.iter().any(|work| work.stops_broker()),
+            resigns_controller: has_successor && cannot_decide,
+            fences_broker: has_successor && stuck.iter().any(|work| work.stops_broker()),
             is_dead: overdue_ms >= DEAD_MS,
             exits: overdue_ms >= EXIT_MS,
         }

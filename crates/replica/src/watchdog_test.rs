@@ -1,6 +1,6 @@
 use super::*;
 
-const WELL: Peers = Peers { working: 2, stalled: 0 };
+const WELL: Peers = Peers { working: 2, stalled: 0, unknown: 0 };
 
 /// After how many milliseconds of an hour's stall the node resigns, is fenced, is dead, and exits. `waits` repeat.
 fn times(mut watchdog: Watchdog, work: Work, waits: &[Wait], peers: Peers) -> [Option<u32>; 4] {
@@ -55,9 +55,15 @@ fn only_an_endless_computation_does() {
 }
 
 #[test]
+fn a_node_that_cannot_ask_its_peers_gives_up_its_roles_but_keeps_running() {
+    let peers = Peers { unknown: 2, ..Peers::default() };
+    assert_eq!(by_default(Work::ControlTasks, &[Wait::Blocked], peers), [Some(600), Some(1_800), None, None]);
+}
+
+#[test]
 fn a_node_acts_unless_most_peers_are_stalled_too() {
     let acts = |working, stalled| {
-        by_default(Work::ControlTasks, &[Wait::Blocked], Peers { working, stalled })
+        by_default(Work::ControlTasks, &[Wait::Blocked], Peers { working, stalled, unknown: 0 })
             .map(|time| time.is_some())
     };
     assert_eq!(acts(0, 2), [false; 4]);
@@ -77,7 +83,7 @@ fn the_end_of_a_shared_cause_leaves_each_node_its_time() {
     let mut watchdog = Watchdog::new(600, 0);
     for _ in 0..1_000 {
         watchdog.on_sample(&[Pending { work: Work::DataTasks, id: 0, steps: 7 }], |_| Wait::Blocked);
-        watchdog.verdict(Peers { working: 0, stalled: 2 });
+        watchdog.verdict(Peers { working: 0, stalled: 2, unknown: 0 });
     }
     assert_eq!(times(watchdog, Work::DataTasks, &[Wait::Blocked], WELL)[2..], [Some(9_800), Some(19_800)]);
 }

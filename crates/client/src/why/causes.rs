@@ -89,7 +89,7 @@ fn absent_broker(facts: &Facts, broker: &BrokerDescription) -> Option<Finding> {
                 let what = format!("broker {id} at {address} is fenced and serves no clients");
                 Finding::new("broker-fenced", what, AWAIT_HEALTH)
                     .advising("its log, and `klamm health` on its machine, say what it waits for")
-                    .offering(nodes::for_fenced_broker())
+                    .offering(nodes::for_fenced_broker(id))
             } else {
                 let what = format!("broker {id} at {address} is down or cut off");
                 let finding = Finding::new("broker-down", what, AWAIT_HEALTH);

@@ -92,8 +92,7 @@ pub(crate) fn wait_unless<T>(
     block_in_place(|| {
         let mut steps = (1..).take_while(|step| *step < WAIT_STEPS_MIN || !is_hung());
         steps.find_map(|_| {
-            // Otherwise the watchdog takes a polling thread for one that works while it holds the lock.
-            drop(klamm_os::Operation::begin());
+            klamm_os::Operation::on_poll();
             attempt(WAIT_STEP)
         })
     })

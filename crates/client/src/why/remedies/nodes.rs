@@ -95,11 +95,14 @@ pub(in crate::why) fn for_down_voter(facts: &Facts, id: BrokerId) -> Vec<Remedy>
     vec![starting(id), starting_empty(facts, id).run(AWAIT_HEALTH), removing(facts, id)]
 }
 
-pub(in crate::why) fn for_fenced_broker() -> Vec<Remedy> {
+pub(in crate::why) fn for_fenced_broker(id: BrokerId) -> Vec<Remedy> {
     vec![
         Remedy::when("it is starting, stopping or has just ended")
             .act(format!("wait ten seconds, then {LOOK_AGAIN}")),
         Remedy::when("its disk hangs").act(super::disks::UNBLOCK).run(AWAIT_HEALTH),
+        Remedy::when("its log says that it makes no progress")
+            .act(format!("restart node {id}, unless it restarts itself within half a minute"))
+            .run(AWAIT_HEALTH),
     ]
 }
 

@@ -113,7 +113,7 @@ impl Broker {
         let pending = Pending { work: Work::DataTasks, id: 0, steps: self.steps };
         self.watchdog.on_sample(&[pending], |_| if is_queued { Wait::Cpu } else { Wait::Blocked });
         self.is_stuck =
-            self.watchdog.verdict(Peers { working: self.watched.len(), stalled: 0 }).fences_broker;
+            self.watchdog.verdict(Peers { working: self.watched.len(), ..Peers::default() }).fences_broker;
     }
 
     fn tick(&mut self, machines: &mut Machines, image: &MetadataImage) {
