@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_metadata::{MetadataImage, TopicImage};
+use klamm_metadata::MetadataImage;
 use klamm_types::{Offset, ProducerId, Timestamp, TopicId, TopicName};
 
 /// Identifies a pending request. The runtime never reuses an id.
@@ -31,13 +31,6 @@ impl Context {
     /// Whether groups keep their positions in `topic` although it was deleted: it is in the trash, or is back.
     pub(crate) fn keeps_positions(&self, topic: TopicId) -> bool {
         self.image.features.is_finalized_for_0_5() && self.image.live_or_trashed_topic(topic).is_some()
-    }
-
-    /// The last topic in the trash that had the name of `topic`, if `topic` is new and has not come back itself.
-    pub(crate) fn deleted_namesake(&self, topic: &TopicImage) -> Option<&TopicImage> {
-        let trashed = self.image.trash.topics().rfind(|trashed| trashed.topic.name == topic.name)?;
-        let applies = self.image.features.is_finalized_for_0_5() && self.image.undeletion(topic.id).is_none();
-        applies.then_some(&*trashed.topic)
     }
 }
 

@@ -75,7 +75,7 @@ impl TrashStep {
         (self.delta.apply(MetadataProvenance { last_offset, last_epoch: 1 }), self.changes)
     }
 
-    fn with(mut self, record: &MetadataRecord) -> Self {
+    pub(crate) fn with(mut self, record: &MetadataRecord) -> Self {
         self.delta.replay(record).unwrap();
         self
     }

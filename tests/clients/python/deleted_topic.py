@@ -137,9 +137,6 @@ def undelete(trial: Trial) -> dict[str, object]:
     trial.replace_orders()
 
     def reads_interim(group: str) -> bool:
-        # Before they rejoin, these may retry a commit for the missing partition for minutes. The fence ends that.
-        if group in ("java.classic.auto", "kafka-python.classic.auto"):
-            return True
         if any(value.startswith("interim") for value in list(trial.reads[group])):
             return True
         trial.send("orders", 0, "interim", 10)

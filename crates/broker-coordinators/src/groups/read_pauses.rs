@@ -60,9 +60,7 @@ impl GroupCoordinator {
                     checks.push(self.try_end_pause(&pauses, &image, topic, undeletion));
                 }
             }
-            if join_all(checks).await.contains(&false) {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-            } else {
+            if !join_all(checks).await.contains(&false) {
                 self.peers.metadata.applied_past(applied).await;
             }
         }
@@ -86,15 +84,22 @@ impl GroupCoordinator {
             led.retain(|id, _| !image.cluster.broker(*id).is_some_and(|broker| broker.predates_0_6()));
         }
         let checks: Vec<_> = led.keys().map(|id| self.check_undelete_at(*id, topic, undeletion.at)).collect();
-        for (response, count) in join_all(checks).await.into_iter().zip(led.into_values()) {
+        let topic_name = image.topics.topic(topic).map(|topic| topic.name.as_str());
+        for (response, (coordinator, count)) in join_all(checks).await.into_iter().zip(led) {
             if !allows_reads(response.unwrap_or_default(), count, undeletion.name_was_reused) {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                if !pauses.is_paused(topic, undeletion) {
+                    tracing::warn!(
+                        topic = topic_name,
+                        %coordinator,
+                        "an undeleted topic can be read again, but a consumer has not rejoined its group; restart it"
+                    );
+                }
                 return false;
             }
         }
         pauses.end(topic, undeletion);
-        if let Some(topic) = image.topics.topic(topic) {
-            tracing::info!(topic = %topic.name, paused_ms, "an undeleted topic can be read again");
-        }
+        tracing::info!(topic = topic_name, paused_ms, "an undeleted topic can be read again");
         true
     }
 

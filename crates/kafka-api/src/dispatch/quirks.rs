@@ -12,6 +12,7 @@ pub(crate) enum Quirk {
     KeepsPositionsWhenFenced,
     RejoinsInBackground,
     ExpectsSameIdAfterRename,
+    KeepsOneNamePerId,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,6 +53,9 @@ impl Quirk {
             Self::RejoinsInBackground => &[Java],
             // `topic undelete --as` waits until the new name has the deleted topic's id, so the topic keeps that id.
             Self::ExpectsSameIdAfterRename => &[OldKlamm],
+            // If a rename by 0.5.0 has kept the id, it takes records fetched by that id for those of the old name, and
+            // drops them or aborts. So it fetches by name while such a topic exists.
+            Self::KeepsOneNamePerId => &[Librdkafka],
         }
     }
 

@@ -39,6 +39,11 @@ impl MetadataImage {
         self.renaming(stored).is_some() && self.assigned_public_id(stored).is_none()
     }
 
+    /// Whether such a topic exists outside the trash.
+    pub fn has_topic_renamed_with_same_id(&self) -> bool {
+        self.renamed_topics().any(|id| self.topics.topic(id).is_some() && self.is_renamed_with_same_id(id))
+    }
+
     /// The records that note the new name of `topic`, and forget the topics that are erased.
     pub fn records_of_renaming(
         &self,

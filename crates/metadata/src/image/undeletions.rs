@@ -3,7 +3,7 @@
 
 use klamm_types::{LeaderEpoch, Timestamp, TopicId};
 
-use crate::{ClusterStateKey, ConfigResource, MetadataImage};
+use crate::{ClusterStateKey, ConfigResource, MetadataImage, TopicImage};
 
 /// The last return of a topic from the trash. A topic that is put aside passes through the trash too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,6 +55,13 @@ impl MetadataImage {
     pub fn undeletions(&self) -> impl Iterator<Item = (TopicId, Undeletion)> {
         let values = self.state_by_topic(ClusterStateKey::Undeleted);
         values.filter_map(|(topic, value)| Some((topic, Undeletion::parse(value)?)))
+    }
+
+    /// The last topic in the trash that had the name of `topic`, if `topic` is new and has not come back itself.
+    pub fn deleted_namesake(&self, topic: &TopicImage) -> Option<&TopicImage> {
+        let trashed = self.trash.topics().rfind(|trashed| trashed.topic.name == topic.name)?;
+        (self.features.is_finalized_for_0_5() && self.undeletion(topic.id).is_none())
+            .then_some(&*trashed.topic)
     }
 
     /// When retention by time applies to the topic again, if an undelete has paused it.

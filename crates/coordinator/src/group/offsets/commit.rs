@@ -14,7 +14,7 @@ use klamm_protocol::messages::{
 };
 use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
-use super::placement::{Place, STALE_POSITION_MS_MAX, suspended_name};
+use super::placement::{Place, STALE_POSITION_MS_MAX, deleted_origin, suspended_name};
 use super::step::OffsetStep;
 use crate::RequestId;
 use crate::group::caller::Committer;
@@ -168,15 +168,18 @@ impl OffsetStep<'_, '_> {
             let mut topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let mut value = self.committed_offset(partition)?;
             let partition = PartitionId(partition.partition);
-            // Such an offset would skip records of the new topic, and an undelete would repeat those of the old one.
-            // An administrator may set it on purpose, after loading the same records again.
-            let offsets =
-                self.shard.group(group).filter(|_| committer.epoch >= 0).map(|group| &group.offsets);
-            if let Some(old) =
-                offsets.and_then(|all| all.deleted_origin(self.step.context, partition, &value))
+            let (context, offsets) = (self.step.context, self.shard.group(group).map(|group| &group.offsets));
+            if offsets.is_none_or(|all| all.get(&topic, partition).is_none())
+                && let Some(old) = deleted_origin(&context.image, partition, &value)
             {
-                topic = suspended_name(old);
-                value.topic_id = old;
+                let is_gone = context.image.topics.partition(value.topic_id, partition).is_none();
+                if committer.epoch < 0 {
+                    // An administrator may have loaded the same records again. The epoch would make them look truncated.
+                    value.leader_epoch = None;
+                } else if is_gone || offsets.is_some_and(|all| all.is_late(context, old, partition, &value)) {
+                    // It would skip records of the new topic, and an undelete would repeat those of the old one.
+                    (topic, value.topic_id) = (suspended_name(old), old);
+                }
             }
             self.write(GroupRecord::Offset { group: Arc::clone(&id), topic, partition, value: Some(value) });
             Ok(())

@@ -27,6 +27,20 @@ pub(super) fn is_suspended(name: &TopicName, offset: &StoredOffset) -> bool {
     name.as_str().strip_prefix(SUSPENDED_PREFIX).is_some_and(|id| id.parse() == Ok(offset.value.topic_id))
 }
 
+/// The deleted topic from which `offset` is, although it is committed for a new topic of that name. The partition or
+/// the leader epoch shows that, since the new topic begins above the deleted one's.
+pub(super) fn deleted_origin(
+    image: &MetadataImage,
+    partition: PartitionId,
+    offset: &CommittedOffset,
+) -> Option<TopicId> {
+    let new = image.topics.topic(offset.topic_id)?;
+    let old = image.deleted_namesake(new)?;
+    let last_epoch = old.partition(partition)?.leader_epoch;
+    let is_older = |than| offset.leader_epoch.is_some_and(|epoch| epoch <= last_epoch && epoch < than);
+    new.partition(partition).is_none_or(|current| is_older(current.leader_epoch)).then_some(old.id)
+}
+
 /// Where the offsets of a topic belong.
 #[derive(Clone)]
 pub(super) struct Place {
@@ -117,29 +131,20 @@ impl GroupOffsets {
         placed
     }
 
-    /// The deleted topic from which `offset` is, although it is committed for a new topic of that name. The leader
-    /// epoch shows that, since the new topic begins above the deleted one's.
-    pub(super) fn deleted_origin(
+    /// Whether `offset` continues the suspended one of `old`, soon after the deletion. A topic that 0.5.0 has created
+    /// begins at the epoch of the deleted one, so the epoch alone is no proof.
+    pub(super) fn is_late(
         &self,
         context: &Context,
+        old: TopicId,
         partition: PartitionId,
         offset: &CommittedOffset,
-    ) -> Option<TopicId> {
-        let new = context
-            .image
-            .topics
-            .topic(offset.topic_id)
-            .filter(|new| self.get(&new.name, partition).is_none())?;
-        let old = context.deleted_namesake(new)?;
-        // A topic that 0.5.0 has created begins at the epoch of the deleted one, so the epoch alone is no proof.
-        let deleted_at = context.image.trash.topic(old.id)?.deleted_at;
-        let is_recent = deleted_at.is_none_or(|at| context.wall < at.plus_millis(STALE_POSITION_MS_MAX));
-        let epoch = offset.leader_epoch.filter(|_| is_recent)?;
-        let is_old =
-            epoch <= old.partition(partition)?.leader_epoch && epoch < new.partition(partition)?.leader_epoch;
-        let suspended = &self.get(&suspended_name(old.id), partition)?.value;
-        (is_old && Some(epoch) >= suspended.leader_epoch && offset.offset >= suspended.offset)
-            .then_some(old.id)
+    ) -> bool {
+        let deleted_at = context.image.trash.topic(old).and_then(|old| old.deleted_at);
+        deleted_at.is_none_or(|at| context.wall < at.plus_millis(STALE_POSITION_MS_MAX))
+            && self.get(&suspended_name(old), partition).is_some_and(|StoredOffset { value, .. }| {
+                offset.leader_epoch >= value.leader_epoch && offset.offset >= value.offset
+            })
     }
 
     /// Whether offsets of `topic` may be under another name than that of its `place`. This searches nothing.

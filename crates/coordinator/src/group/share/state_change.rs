@@ -39,7 +39,7 @@ impl ShareStep<'_, '_> {
             // A new partition of a topic that the group already reads starts at 0, or its first records would
             // be lost. So does a new topic that takes the name of a deleted one while the member runs.
             let continues = previous.is_some_and(|previous| previous.topics.contains(topic.name.as_str()))
-                && self.step.context.deleted_namesake(topic).is_some_and(|old| group.has_topic(old.id));
+                && self.step.context.image.deleted_namesake(topic).is_some_and(|old| group.has_topic(old.id));
             let start = (initialized.is_some() || continues).then_some(Offset(0));
             let partitions = topic.partitions().map(|(partition, _)| partition);
             let missing = partitions.filter(|partition| !known.is_initialized(topic.id, *partition));

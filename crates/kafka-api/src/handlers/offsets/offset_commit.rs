@@ -8,7 +8,6 @@ use std::sync::Arc;
 use klamm_broker_coordinators::Groups;
 use klamm_coordinator::group::GroupRequest;
 use klamm_metadata::{MetadataImage, TopicImage};
-use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use klamm_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -46,8 +45,7 @@ impl Handler for OffsetCommitHandler {
         mut request: OffsetCommitRequest,
     ) -> PendingResponse<OffsetCommitResponse> {
         let image = self.cluster.metadata.image();
-        let (existing, mut outline) = divide(&image, context.version, std::mem::take(&mut request.topics));
-        request.topics = existing;
+        let mut outline = divide(&image, context.version, &mut request);
         let group = request.group_id.clone();
         let sender = outline
             .rejections()
@@ -88,15 +86,11 @@ struct TopicOutline {
     partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
-/// Separates the partitions that exist from those that do not.
-fn divide(
-    image: &MetadataImage,
-    version: i16,
-    topics: Vec<OffsetCommitRequestTopic>,
-) -> (Vec<OffsetCommitRequestTopic>, Outline) {
-    let mut existing = Vec::new();
+/// Removes the partitions that do not exist from `request`.
+fn divide(image: &MetadataImage, version: i16, request: &mut OffsetCommitRequest) -> Outline {
+    let is_member = request.generation_id_or_member_epoch >= 0;
     let mut outline = Vec::new();
-    for mut topic in topics {
+    for topic in &mut request.topics {
         let (known, code) = match version >= IDS_SINCE {
             true => (image.topic_by_public_id(TopicId::from(topic.topic_id)), ErrorCode::UnknownTopicId),
             false => {
@@ -110,27 +104,20 @@ fn divide(
             topic.name = known.name.to_string();
             topic.topic_id = known.id.into();
         }
-        let rejection = |partition: i32| missing(known, partition, code);
+        let rejection = |index: i32| {
+            let Some(known) = known else { return Some(code) };
+            let is_in = |topic: &TopicImage| topic.partition(PartitionId(index)).is_some();
+            // Java retries a member's commit of a deleted topic's partition for minutes, and reads nothing meanwhile.
+            let is_known = is_in(known) || (is_member && image.deleted_namesake(known).is_some_and(is_in));
+            (!is_known).then_some(ErrorCode::UnknownTopicOrPartition)
+        };
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         let partitions = indexes.map(|partition| (partition, rejection(partition))).collect();
         outline.push(TopicOutline { name: topic.name.clone(), id, partitions });
         topic.partitions.retain(|partition| rejection(partition.partition_index).is_none());
-        if !topic.partitions.is_empty() {
-            existing.push(topic);
-        }
     }
-    (existing, Outline(outline))
-}
-
-/// The error code for a partition that does not exist; `unknown_topic` if its topic does not exist either.
-fn missing(topic: Option<&Arc<TopicImage>>, partition: i32, unknown_topic: ErrorCode) -> Option<ErrorCode> {
-    match topic {
-        None => Some(unknown_topic),
-        Some(topic) if topic.partition(PartitionId(partition)).is_none() => {
-            Some(ErrorCode::UnknownTopicOrPartition)
-        }
-        Some(_) => None,
-    }
+    request.topics.retain(|topic| !topic.partitions.is_empty());
+    Outline(outline)
 }
 
 fn codes(response: OffsetCommitResponse) -> Codes {

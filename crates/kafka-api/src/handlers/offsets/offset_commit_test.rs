@@ -1,6 +1,8 @@
 use klamm_broker_coordinators::CoordinatorError;
 use klamm_coordinator::group::GroupResponse;
-use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
+use klamm_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 
 use super::*;
 use crate::fixtures::cluster::{TestCluster, answer, context_of, topic, topic_id};

@@ -159,6 +159,14 @@ fn commit_position(test: &mut TestShard, offset: i64, leader_epoch: i32) -> Erro
     test.send_commit(9, position(None, offset, leader_epoch))[0]
 }
 
+/// A group at offset 100 of a topic that has a partition, unlike the first one.
+fn group_in_second_topic() -> TestShard {
+    let mut test = TestShard::new(GroupConfig::default());
+    test.change_trash(|step| step.delete(id(1)).purge(id(1)).create(id(2), "t"));
+    commit_position(&mut test, 100, 0);
+    test
+}
+
 #[test]
 fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch() {
     for (is_member, delay_ms, leader_epoch, restored) in [
@@ -168,9 +176,7 @@ fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch
         (false, 0, 0, 100),
         (true, 300_000, 0, 100),
     ] {
-        let mut test = TestShard::new(GroupConfig::default());
-        test.change_trash(|step| step.delete(id(1)).purge(id(1)).create(id(2), "t"));
-        commit_position(&mut test, 100, 0);
+        let mut test = group_in_second_topic();
         test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
         test.advance(delay_ms);
         let epoch = is_member.then(|| beat(&mut test, "t", 0).member_epoch);
@@ -181,6 +187,28 @@ fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch
         test.change_trash(|step| step.delete(id(3)).undelete(id(2), "t"));
         assert_eq!(test.all_offsets(), [("t".to_owned(), 0, restored)]);
     }
+}
+
+#[test]
+fn an_offset_that_is_restored_into_a_recreated_topic_loses_its_old_epoch() {
+    let mut test = group_in_second_topic();
+    test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
+    assert_eq!(commit_position(&mut test, 60, 0), ErrorCode::None);
+    let offsets = &test.shard.group(GROUP).unwrap().offsets;
+    let stored = &offsets.get(&"t".parse().unwrap(), klamm_types::PartitionId(0)).unwrap().value;
+    assert_eq!((stored.offset.0, stored.leader_epoch), (60, None));
+}
+
+#[test]
+fn a_members_commit_for_a_partition_that_the_new_topic_lacks_counts_for_the_deleted_one() {
+    let mut test = group_in_second_topic();
+    let created = klamm_metadata::MetadataRecord::TopicCreated { id: id(3), name: "t".parse().unwrap() };
+    test.change_trash(|step| step.delete(id(2)).with(&created));
+    let epoch = beat(&mut test, "t", 0).member_epoch;
+    assert_eq!(test.send_commit(9, position(Some(epoch), 120, -1)), [ErrorCode::None]);
+    assert_eq!(test.all_offsets(), []);
+    test.change_trash(|step| step.delete(id(3)).undelete(id(2), "t"));
+    assert_eq!(test.all_offsets(), [("t".to_owned(), 0, 120)]);
 }
 
 #[test]
