@@ -2,10 +2,11 @@
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime, SecondsFormat};
 pub use klamm_cli_records::now;
+use klamm_client::duration::{EXAMPLES, millis};
 use klamm_types::Timestamp;
 
 /// Reads a point in time: `2026-01-31T12:00:00Z`, a prefix of that (in UTC), `@` and milliseconds since 1970,
-/// `now`, or how long ago, as `90s`, `15m`, `2h` and `7d`.
+/// `now`, or how long ago, as `15m`, `1h30m` or `7d`.
 pub fn time(text: &str) -> Result<Timestamp, String> {
     read(text.trim(), now()).ok_or_else(|| {
         "no point in time: write 2026-01-31T12:00:00Z, 2026-01-31, 15m (ago) or @MILLISECONDS".to_owned()
@@ -19,8 +20,8 @@ fn read(text: &str, now: Timestamp) -> Option<Timestamp> {
     if let Some(millis) = text.strip_prefix('@') {
         return millis.parse().ok().map(Timestamp);
     }
-    if let Some(millis) = duration_ms(text) {
-        return Some(Timestamp(now.0 - millis));
+    if let Some(ago) = millis(text) {
+        return now.0.checked_sub(ago).map(Timestamp);
     }
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         return Some(Timestamp(time.timestamp_millis()));
@@ -33,18 +34,9 @@ fn read(text: &str, now: Timestamp) -> Option<Timestamp> {
     with_time.or_else(midnight).map(|time| Timestamp(time.and_utc().timestamp_millis()))
 }
 
-/// Reads a duration such as `15m`, in milliseconds.
-pub(crate) fn duration_ms(text: &str) -> Option<i64> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let millis = match unit {
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return None,
-    };
-    number.parse::<u32>().ok()?;
-    number.parse::<i64>().ok()?.checked_mul(millis)
+/// Reads a duration that must have a unit, in milliseconds.
+pub(crate) fn duration_ms(text: &str) -> Result<i64, String> {
+    millis(text).ok_or_else(|| format!("not a duration; write {EXAMPLES}"))
 }
 
 /// A timestamp for people, in UTC; a hyphen for none.
@@ -85,6 +77,7 @@ mod tests {
             ("36500d", -1_453_600_000_000),
             ("now", 1_700_000_000_000),
             ("15m", 1_699_999_100_000),
+            ("1h30m", 1_699_994_600_000),
             ("7d", 1_699_395_200_000),
         ] {
             assert_eq!(read(text, now), Some(Timestamp(millis)), "{text}");

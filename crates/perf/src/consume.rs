@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
+use klamm_client::duration::seconds;
 use klamm_client::{ApiError, ClientError, Cluster, Isolation, OffsetSpec};
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -28,8 +29,8 @@ pub struct ConsumeLoad {
     /// How many records to read; by default, all that exist when the command starts.
     #[arg(long, value_name = "N")]
     records: Option<u64>,
-    /// How many seconds to read at most.
-    #[arg(long, default_value_t = 60, value_name = "SECONDS")]
+    /// How long to read at most: seconds, or a duration such as 5m.
+    #[arg(long, default_value_t = 60, value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
     duration: u64,
     /// Verify the checksum of every batch.
     #[arg(long)]

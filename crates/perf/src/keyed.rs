@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use klamm_client::duration::seconds;
 use klamm_client::partition_of_key;
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{Timestamp, TopicPartition};
@@ -41,8 +42,8 @@ pub struct KeyedLoad {
     /// Records per second of all producers together, sent on a fixed schedule.
     #[arg(long, value_name = "N")]
     rate: f64,
-    /// How many seconds to send.
-    #[arg(long, default_value_t = 10, value_name = "SECONDS")]
+    /// How long to send: seconds, or a duration such as 5m.
+    #[arg(long, default_value_t = 10, value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
     duration: u64,
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use klamm_client::duration::seconds;
 use klamm_client::{Cluster, Consumer, ConsumerOptions, Isolation, OffsetSpec, Position};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{Offset, Timestamp, TopicPartition};
@@ -45,8 +46,8 @@ pub struct LatencyLoad {
     /// How many records to send; by default, as many as --rate and --duration give.
     #[arg(long, value_name = "N")]
     records: Option<u64>,
-    /// How many seconds to send.
-    #[arg(long, default_value_t = 10, value_name = "SECONDS")]
+    /// How long to send: seconds, or a duration such as 5m.
+    #[arg(long, default_value_t = 10, value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
     duration: u64,
     /// How many records may await their acknowledgement.
     #[arg(long, default_value_t = 256, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use klamm_client::duration::seconds;
 use klamm_record::{BatchBuilder, Codec, CompressionError, NewRecord};
 use klamm_schema::SchemaId;
 use klamm_types::Timestamp;
@@ -39,8 +40,8 @@ pub struct ProduceLoad {
     /// How many records to send; by default, as many as possible within --duration.
     #[arg(long, value_name = "N")]
     records: Option<u64>,
-    /// How many seconds to send.
-    #[arg(long, default_value_t = 10, value_name = "SECONDS")]
+    /// How long to send: seconds, or a duration such as 5m.
+    #[arg(long, default_value_t = 10, value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
     duration: u64,
     /// Records per second; if not given, as fast as responses arrive.
     #[arg(long, value_name = "N")]

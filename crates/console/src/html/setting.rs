@@ -2,10 +2,11 @@
 
 use std::sync::LazyLock;
 
+use klamm_client::duration::{millis, setting_unit, setting_value};
 use regex::Regex;
 
 use crate::failure::Failure;
-use crate::html::text::{bytes, count, read_span};
+use crate::html::text::{bytes, count};
 
 /// The units of time, with their milliseconds.
 const TIME_UNITS: [(&str, u64); 5] =
@@ -16,7 +17,8 @@ const SIZE_UNITS: [(&str, u64); 4] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB"
 /// pages show them in place of the number.
 pub(crate) fn meaning(name: &str, value: &str) -> Option<String> {
     let number: i64 = value.parse().ok()?;
-    let is_count_limit = name.contains("max") && number == i64::from(i32::MAX) && unit_ms(name).is_none();
+    let is_count_limit =
+        name.contains("max") && number == i64::from(i32::MAX) && setting_unit(name).is_none();
     let is_retention = name.contains("retention.") && !name.contains("delete.");
     match number {
         i64::MAX => return Some("no limit".to_owned()),
@@ -31,7 +33,7 @@ pub(crate) fn meaning(name: &str, value: &str) -> Option<String> {
     if name.ends_with("bytes.per.second") || name.ends_with("throttled.rate") {
         return Some(format!("{} a second", size(number)));
     }
-    match unit_ms(name) {
+    match setting_unit(name) {
         Some(unit) => duration(number.checked_mul(unit)?),
         None => is_size(name).then(|| size(number)),
     }
@@ -44,25 +46,14 @@ pub(crate) fn in_words(name: &str, value: &str) -> String {
 
 /// The value to set for what the user has typed: a duration such as `7d` becomes a number in the setting's unit.
 pub(crate) fn typed_value(name: &str, typed: &str) -> Result<String, Failure> {
-    let Some(unit) = unit_ms(name).filter(|_| typed.contains(char::is_alphabetic)) else {
+    if setting_unit(name).is_none() || !typed.contains(char::is_alphabetic) {
         return Ok(typed.to_owned());
+    }
+    let problem = || match millis(typed) {
+        Some(_) => format!("{typed} is no whole number in the unit of {name}"),
+        None => format!("write {name} as a number, or as a duration in ms, s, m, h or d, such as 7d"),
     };
-    let advice = || format!("write {name} as a number, or as a duration in ms, s, m, h or d, such as 7d");
-    let millis = read_span(typed).ok_or_else(|| Failure::form("Value", advice()))?;
-    if !millis.unsigned_abs().is_multiple_of(unit) {
-        return Err(Failure::form("Value", format!("{typed} is no whole number in the unit of {name}")));
-    }
-    Ok((millis.unsigned_abs() / unit).to_string())
-}
-
-fn unit_ms(name: &str) -> Option<u64> {
-    match name.rsplit('.').next()? {
-        "ms" => Some(1),
-        "seconds" => Some(1_000),
-        "minutes" => Some(60_000),
-        "hours" => Some(3_600_000),
-        _ => None,
-    }
+    setting_value(name, typed).map(|value| value.to_string()).ok_or_else(|| Failure::form("Value", problem()))
 }
 
 fn is_size(name: &str) -> bool {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Duration;
 
+use klamm_client::duration::seconds;
 use klamm_client::status::{DiskSpace, MIN_ISR_SETTING, PartitionCounts, min_isr};
 use klamm_client::{
     Admin, BrokerAlarm, BrokerAlarms, ClientError, ClusterDescription, ConfigEntry, LogDirDescription,
@@ -33,8 +34,8 @@ pub struct HealthArgs {
     /// Repeat the check and print changes; end with Ctrl-C.
     #[arg(long)]
     watch: bool,
-    /// Wait up to this many seconds until there are no problems.
-    #[arg(long, value_name = "SECONDS", conflicts_with = "watch")]
+    /// Wait up to this long until there are no problems: seconds, or a duration such as 10m.
+    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=u32::MAX), conflicts_with = "watch")]
     wait: Option<u32>,
     /// The minimum number of brokers.
     #[arg(long, value_name = "N")]

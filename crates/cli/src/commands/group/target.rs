@@ -32,7 +32,7 @@ pub(crate) struct TargetArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     to_datetime: Option<Timestamp>,
     /// To the first record that is at most this old, such as 15m, 7d or PT1H30M.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = clock::duration_ms)]
     by_duration: Option<i64>,
     /// Move forward by this many records, or back if negative. Each partition must have a committed offset.
     #[arg(long, value_name = "RECORDS", allow_hyphen_values = true)]
@@ -137,34 +137,6 @@ fn parse_time(text: &str) -> Result<Timestamp, String> {
     }
 }
 
-/// Reads a duration as other commands do, or in ISO 8601 with days, hours, minutes and seconds. Returns milliseconds.
-pub(crate) fn parse_duration(text: &str) -> Result<i64, String> {
-    let millis = clock::duration_ms(text).or_else(|| read_duration(text));
-    millis.ok_or_else(|| "not a duration; write 90s, 15m, 2h, 7d, or PT1H30M".to_owned())
-}
-
-fn read_duration(text: &str) -> Option<i64> {
-    let rest = text.strip_prefix('P')?;
-    let (days, clock) = rest.split_once('T').unwrap_or((rest, ""));
-    if rest.is_empty() || (text.contains('T') && clock.is_empty()) {
-        return None;
-    }
-    let mut millis = 0_i64;
-    for (part, units) in
-        [(days, &[('D', 86_400_000)][..]), (clock, &[('H', 3_600_000), ('M', 60_000), ('S', 1_000)])]
-    {
-        let (mut left, mut units) = (part, units.iter());
-        while !left.is_empty() {
-            let end = left.find(|one: char| !one.is_ascii_digit())?;
-            let (number, unit) = (left.get(..end)?.parse::<i64>().ok()?, left.get(end..)?.chars().next()?);
-            let (_, factor) = units.by_ref().find(|(name, _)| *name == unit)?;
-            millis = millis.checked_add(number.checked_mul(*factor)?)?;
-            left = left.get(end + 1..)?;
-        }
-    }
-    Some(millis)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -182,17 +154,6 @@ mod tests {
         assert_eq!(read("2000-02-29"), Ok(951_782_400_000));
         for wrong in ["yesterday", "2026-13-01T00:00:00", "2025-02-29T00:00", "2026-12-18T24:00:00"] {
             assert!(read(wrong).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn durations_are_read_in_both_forms() {
-        assert_eq!(parse_duration("P1D"), Ok(86_400_000));
-        assert_eq!(parse_duration("P1DT2H3M4S"), Ok(93_784_000));
-        assert_eq!(parse_duration("PT90M"), Ok(5_400_000));
-        assert_eq!(parse_duration("90m"), Ok(5_400_000));
-        for wrong in ["", "P", "PT", "1", "PT1X", "PT1M1H", "P1H", "PTM"] {
-            assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use klamm_client::PlannerAdmin;
+use klamm_client::duration::seconds;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use ureq::http::Method;
@@ -29,8 +30,8 @@ pub struct CheckArgs {
     /// The JSON in which the chart describes the revision.
     #[arg(value_name = "FILE")]
     revision: PathBuf,
-    /// Wait up to this many seconds until the nodes can restart.
-    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    /// Wait up to this long until the nodes can restart: seconds, or a duration such as 10m.
+    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=u32::MAX), default_value_t = 30)]
     wait: u32,
     #[command(flatten)]
     api: ApiArgs,

@@ -7,6 +7,7 @@ mod decision;
 
 use std::time::Duration;
 
+use klamm_client::duration::seconds;
 use klamm_client::{GoalChange, Plan, PlannerAdmin};
 use klamm_types::BrokerId;
 use tokio::time::{Instant, sleep};
@@ -33,8 +34,8 @@ pub struct PreStopArgs {
     /// The name of this pod.
     #[arg(long, value_name = "NAME-N", value_parser = set_and_number)]
     pod: (String, i32),
-    /// End after this many seconds in any case.
-    #[arg(long, value_name = "SECONDS")]
+    /// End after this time in any case: seconds, or a duration such as 10m.
+    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=u32::MAX))]
     at_most: u32,
     #[command(flatten)]
     api: ApiArgs,

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use klamm_client::PlannerAdmin;
+use klamm_client::duration::seconds;
 use klamm_types::BrokerId;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -24,8 +25,8 @@ pub struct CanStopArgs {
     /// The node id.
     #[arg(value_name = "NODE", value_parser = node_id)]
     node: BrokerId,
-    /// Wait up to this many seconds until it can.
-    #[arg(long, value_name = "SECONDS")]
+    /// Wait up to this long until it can: seconds, or a duration such as 10m.
+    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=u32::MAX))]
     wait: Option<u32>,
     #[command(flatten)]
     connect: ConnectArgs,

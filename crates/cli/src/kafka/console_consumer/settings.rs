@@ -4,8 +4,7 @@ use klamm_client::{ConsumerOptions, Isolation, MemberOptions, Position, Reset};
 use klamm_types::Timestamp;
 
 use super::Args;
-use crate::clock::now;
-use crate::commands::group::target::parse_duration;
+use crate::clock::{duration_ms, now};
 use crate::kafka::Ended;
 use crate::session::properties::ClientProperties;
 
@@ -96,7 +95,7 @@ fn reset(args: &Args, properties: &mut ClientProperties) -> Result<Reset, Ended>
         ))),
         "latest" => Ok(Reset::Latest),
         "none" => Ok(Reset::Error),
-        _ => match text.strip_prefix("by_duration:").map(parse_duration) {
+        _ => match text.strip_prefix("by_duration:").map(duration_ms) {
             Some(Ok(millis)) => Ok(Reset::Time(Timestamp(now().0.saturating_sub(millis)))),
             _ => Err(Ended::err(format!(
                 "auto.offset.reset must be earliest, latest, none or by_duration:PT1H, not {text}"
