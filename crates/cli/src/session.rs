@@ -3,8 +3,8 @@
 pub(crate) mod contexts;
 pub(crate) mod properties;
 pub(crate) mod registry;
+pub(crate) mod target;
 
-use std::env;
 use std::future::Future;
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use klamm_client::duration::seconds;
 use klamm_client::{
     Admin, ClientError, ClientOptions, ClientSecurity, Cluster, NodeAddress, ParseAddressError,
 };
@@ -26,6 +27,7 @@ use crate::output::Format;
 use crate::output::say;
 use crate::session::contexts::Contexts;
 use crate::session::properties::ClientProperties;
+use crate::session::target::{Source, Target};
 
 /// The time between two attempts to reach a broker.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
@@ -39,13 +41,16 @@ pub struct ClusterArgs {
     /// the selected context, else 127.0.0.1:9092.
     #[arg(long, visible_alias = "bootstrap", value_name = "HOST:PORT")]
     bootstrap_server: Option<Servers>,
-    /// Use the brokers of this context; `klamm context list` shows them.
+    /// Use the brokers and the client properties of this context; `klamm context list` shows them.
     #[arg(long, value_name = "NAME", conflicts_with = "bootstrap_server")]
     context: Option<String>,
-    /// A Kafka client properties file for TLS and authentication: security.protocol, sasl.* and ssl.*. Default:
-    /// KLAMM_COMMAND_CONFIG.
+    /// A Kafka client properties file for TLS and authentication: security.protocol, sasl.* and ssl.*. Default: the
+    /// file of --context, else KLAMM_COMMAND_CONFIG, else the file of the context in use.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// Set by its first use, so that a `context use` in another terminal cannot redirect a confirmed command.
+    #[arg(skip)]
+    target: Arc<OnceLock<Target>>,
 }
 
 /// The cluster, and the timeout.
@@ -53,8 +58,8 @@ pub struct ClusterArgs {
 pub(crate) struct ConnectArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// How many seconds to try before giving up, also if no broker listens yet.
-    #[arg(long, default_value_t = 15, value_name = "SECONDS", value_parser = clap::value_parser!(u16).range(1..))]
+    /// How long to try before giving up, also if no broker listens yet: seconds, or a duration such as 2m.
+    #[arg(long, default_value_t = 15, value_name = "DURATION", value_parser = seconds(1..=u16::MAX))]
     timeout: u16,
     /// Set by their first use. The file is read only once, since it may be a pipe.
     #[arg(skip)]
@@ -115,7 +120,7 @@ impl ClusterArgs {
     /// For a program that serves although its cluster is down: says so if no brokers are named and none
     /// listens at the default address.
     pub fn warn_of_no_broker(&self) {
-        if !matches!(self.named_servers(), Ok(None)) {
+        if !self.target().is_ok_and(|target| target.source == Source::Default) {
             return;
         }
         let brokers = dev_clusters::default_brokers();
@@ -129,48 +134,33 @@ impl ClusterArgs {
     }
 
     fn properties(&self) -> Result<ClientProperties, Failure> {
-        let path = self.command_config.clone();
-        let path = path.or_else(|| {
-            env::var_os("KLAMM_COMMAND_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from)
-        });
-        ClientProperties::read(path.as_deref(), &[])
+        let path = self.command_config.as_deref().or(self.target()?.command_config.as_deref());
+        ClientProperties::read(path, &[])
     }
 
-    /// The brokers to begin with.
     fn servers(&self) -> Result<Vec<NodeAddress>, Failure> {
-        Ok(self.named_servers()?.unwrap_or_else(dev_clusters::default_brokers))
+        self.target()?.brokers()
     }
 
-    /// The brokers from the first source that names any: `--bootstrap-server`, `--context`, the environment,
-    /// or the selected context.
-    fn named_servers(&self) -> Result<Option<Vec<NodeAddress>>, Failure> {
-        const VARIABLE: &str = "KLAMM_BOOTSTRAP_SERVER";
-        let read = |text: &str, place: &str| {
-            NodeAddress::parse_list(text).map(Some).map_err(|error| Failure::Usage {
-                message: format!("{place}: {error}"),
-                hint: "name brokers as HOST:PORT,...",
-            })
+    fn target(&self) -> Result<&Target, Failure> {
+        if let Some(target) = self.target.get() {
+            return Ok(target);
+        }
+        let target = match (&self.bootstrap_server, &self.context) {
+            (Some(servers), _) => Target::of_option(&servers.0),
+            (None, Some(name)) => Target::of_context(name)?,
+            (None, None) => Target::of_environment(Contexts::load)?,
         };
-        if let Some(servers) = &self.bootstrap_server {
-            return Ok(Some(servers.0.clone()));
-        }
-        if let Some(name) = &self.context {
-            let contexts = Contexts::load()?;
-            let servers = contexts.servers.get(name).ok_or_else(|| Failure::unknown_context(name))?;
-            return read(servers, &format!("context {name}"));
-        }
-        if let Some(text) = env::var_os(VARIABLE).filter(|text| !text.is_empty()) {
-            return read(&text.to_string_lossy(), VARIABLE);
-        }
-        let Contexts { servers, current } = Contexts::load()?;
-        match current.and_then(|name| Some((servers.get(&name)?.clone(), name))) {
-            Some((servers, name)) => read(&servers, &format!("context {name}")),
-            None => Ok(None),
-        }
+        Ok(self.target.get_or_init(|| target))
     }
 }
 
 impl ConnectArgs {
+    /// The cluster that this command talks to.
+    pub(crate) fn target(&self) -> Result<&Target, Failure> {
+        self.cluster.target()
+    }
+
     pub(crate) fn timeout(&self) -> Duration {
         Duration::from_secs(u64::from(self.timeout))
     }

@@ -85,7 +85,7 @@ fn restore(args: RestoreArgs) -> Result<ExitCode, RestoreError> {
     } else {
         "copy these records into this node's store, and restore this?"
     };
-    if let Err(refusal) = confirm.ask(question) {
+    if let Err(refusal) = confirm.ask(&plan.cluster_id, question) {
         complain(&refusal);
         return Ok(ExitCode::from(EXIT_CONFIGURATION));
     }

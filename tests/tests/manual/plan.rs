@@ -55,6 +55,8 @@ const NOT_RUN: &[&str] = &[
     // They run until they are stopped, on fixed ports. The tests of the crate `klamm` start them.
     "klamm dev",
     "klamm server server.properties --override",
+    // It needs two clusters. The test `contexts` of the crate `klamm` checks which one applies.
+    "klamm context set staging ",
     // It needs a lost cluster. `tier/restore.rs` runs it.
     "klamm restore ",
     // It needs deleted records in a store. `tier/recovery.rs` runs it.

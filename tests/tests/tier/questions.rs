@@ -79,6 +79,8 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
             shown.contains(&format!("this deletes {warning}")) && shown.contains("[y/N]"),
             "{line}: {shown}"
         );
+        let named = format!("cluster: {} (KLAMM_BOOTSTRAP_SERVER)", setup::bootstrap(&cluster));
+        assert!(shown.contains(&named), "{line}: {shown}");
         assert_eq!(code, Some(2), "{line}: {shown}");
     }
     tiered.assert_has(0..12).await;

@@ -18,9 +18,9 @@ mod set;
 /// --context, else of KLAMM_BOOTSTRAP_SERVER, else of the selected context, else to 127.0.0.1:9092.
 #[derive(Debug, Subcommand)]
 pub enum ContextCommand {
-    /// List the contexts.
+    /// List the contexts, and mark the cluster that commands go to.
     List(list::ListArgs),
-    /// Save a cluster's brokers under a name.
+    /// Save a cluster's brokers, and optionally its TLS and SASL settings, under a name.
     Set(set::SetArgs),
     /// Select the context that later commands use.
     Use(select::UseArgs),

@@ -16,6 +16,7 @@ mod delete;
 mod describe;
 mod erase;
 mod list;
+mod pattern;
 pub(crate) mod produce;
 mod schema_topic;
 mod trash;

@@ -1,4 +1,7 @@
-//! Clusters by name: `~/.config/klamm/contexts`, one `NAME=HOST:PORT,...` a line, and `*` before the one in use.
+//! Clusters by name: `~/.config/klamm/contexts`, one `NAME=HOST:PORT,...` a line, and `*` before the selected one.
+//!
+//! A line `#command-config NAME=FILE` adds client properties. It is a comment to releases before 0.6.0, which refuse
+//! every other unknown line.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,12 +10,21 @@ use std::{env, fs, io};
 use crate::exit::Failure;
 use crate::input::text_file;
 
+const COMMAND_CONFIG: &str = "#command-config ";
+
+/// One cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Context {
+    pub(crate) servers: String,
+    /// The client properties for TLS and the login.
+    pub(crate) command_config: Option<PathBuf>,
+}
+
 /// The contexts of this user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Contexts {
-    /// The brokers of each, by name.
-    pub(crate) servers: BTreeMap<String, String>,
-    /// The one in use.
+    pub(crate) all: BTreeMap<String, Context>,
+    /// The selected one.
     pub(crate) current: Option<String>,
 }
 
@@ -72,14 +84,25 @@ impl Contexts {
             if is_current && contexts.current.replace(name.clone()).is_some() {
                 return Err(invalid("has the second *; only one context can be in use"));
             }
-            contexts.servers.insert(name, servers.to_owned());
+            contexts.all.insert(name, Context { servers: servers.to_owned(), command_config: None });
+        }
+        let files = text.lines().filter_map(|line| line.trim().strip_prefix(COMMAND_CONFIG)?.split_once('='));
+        for (name, file) in files {
+            if let Some(context) = contexts.all.get_mut(name.trim()) {
+                context.command_config = Some(file.trim().into());
+            }
         }
         Ok(contexts)
     }
 
     fn text(&self) -> String {
         let mark = |name: &String| if self.current.as_ref() == Some(name) { "*" } else { "" };
-        self.servers.iter().map(|(name, servers)| format!("{}{name}={servers}\n", mark(name))).collect()
+        let lines = |(name, context): (&String, &Context)| {
+            let file = context.command_config.as_ref();
+            let file = file.map(|file| format!("{COMMAND_CONFIG}{name}={}\n", file.display()));
+            format!("{}{name}={}\n{}", mark(name), context.servers, file.unwrap_or_default())
+        };
+        self.all.iter().map(lines).collect()
     }
 }
 
@@ -99,10 +122,12 @@ mod tests {
 
     #[test]
     fn contexts_are_read_as_they_are_written() {
-        let text = "*dev=127.0.0.1:9092\nprod=a:1,b:2\n";
+        let text = "*dev=127.0.0.1:9092\nprod=a:1,b:2\n#command-config prod=/etc/a=b.properties\n";
         let contexts = Contexts::read(text).unwrap();
         assert_eq!(contexts.current.as_deref(), Some("dev"));
-        assert_eq!(contexts.servers["prod"], "a:1,b:2");
+        assert_eq!(contexts.all["prod"].servers, "a:1,b:2");
+        assert_eq!(contexts.all["prod"].command_config, Some("/etc/a=b.properties".into()));
+        assert_eq!(contexts.all["dev"].command_config, None);
         assert_eq!(contexts.text(), text);
         assert_eq!(Contexts::read("# nothing\n\n").unwrap(), Contexts::default());
     }

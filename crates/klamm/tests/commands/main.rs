@@ -14,6 +14,7 @@ use serde_json::Value;
 
 mod client_files;
 mod console_tools;
+mod contexts;
 mod damage;
 mod failover;
 mod fixture;
@@ -188,6 +189,10 @@ fn a_malformed_line_and_an_unknown_topic_are_explained() {
 fn settings_are_set_shown_compared_and_taken_back() {
     let cluster = Cluster::start();
     cluster.done(&["topic", "create", "orders"]);
+    cluster.done(&words("topic create old-orders -c retention.ms=1d"));
+    assert_eq!(cluster.rows(&words("config get topic/old-orders retention.ms"))[0]["value"], "86400000");
+    let listed = cluster.rows(&["topic", "list", "ord*"]);
+    assert!(listed.len() == 1 && listed[0]["topic"] == "orders", "{listed:?}");
     let own = || cluster.rows(&["config", "diff", "topic/orders"]).len();
     let before = own();
     cluster.done(&[

@@ -36,9 +36,9 @@ const MISTAKES: [(&str, i32, &str, &str); 12] = [
         "did you mean retention.ms?",
     ),
     (
-        "topic create t -c retention.ms=7d",
+        "topic create t -c retention.ms=1w",
         1,
-        "topic t: retention.ms cannot be \"7d\" (INVALID_CONFIG)",
+        "topic t: retention.ms cannot be \"1w\" (INVALID_CONFIG)",
         "604800000",
     ),
     ("topic list --command-config absent", 1, "absent does not exist", "check the path"),

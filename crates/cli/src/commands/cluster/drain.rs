@@ -49,7 +49,7 @@ pub(super) fn run(args: &DrainArgs, stdout: &mut impl Write) -> Result<Exit, Fai
         return Ok(exit);
     }
     let question = format!("move {} partitions off broker {broker}?", moves.len());
-    args.confirm.confirm(&question, "--dry-run shows the moves; --yes starts them")?;
+    args.confirm.confirm(&args.connect, &question, "--dry-run shows the moves; --yes starts them")?;
     block_on(async {
         let admin = args.connect.admin().await?;
         run_moves(&admin, &moves, !args.goal.no_wait).await

@@ -68,7 +68,7 @@ pub(super) fn run(args: &UpgradeArgs, stdout: &mut impl Write) -> Result<Exit, F
         let named: Vec<_> = levels.iter().map(|(name, level)| format!("{name} to {level}")).collect();
         let question =
             format!("raise {}? Programs without these levels can then no longer run.", named.join(", "));
-        args.confirm.confirm(&question, "--dry-run shows the changes; --yes makes them")?;
+        args.confirm.confirm(&args.connect, &question, "--dry-run shows the changes; --yes makes them")?;
     }
     block_on(async {
         Ok::<_, Failure>(

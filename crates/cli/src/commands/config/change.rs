@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use klamm_client::{Admin, ClientError, ConfigOperation, ConfigResource, loss};
+use klamm_client::{Admin, ClientError, ConfigOperation, ConfigResource, duration, loss};
 use serde::Serialize;
 
 use super::resource::rejected;
@@ -10,6 +10,7 @@ use crate::clock::now;
 use crate::exit::Failure;
 use crate::input::ask::ConfirmArgs;
 use crate::output::{Format, json, say};
+use crate::session::ConnectArgs;
 
 /// A setting, and what to do with it.
 pub(crate) type Operation = (String, ConfigOperation);
@@ -23,7 +24,7 @@ pub(crate) fn operation(text: &str) -> Result<Operation, &'static str> {
     } else if let Some(name) = name.strip_suffix('-') {
         (name, ConfigOperation::Subtract(value))
     } else {
-        (name, ConfigOperation::Set(value))
+        (name, ConfigOperation::Set(in_unit_of(name.trim(), value)))
     };
     if name.trim().is_empty() {
         Err("not of the form NAME=VALUE")
@@ -32,17 +33,30 @@ pub(crate) fn operation(text: &str) -> Result<Operation, &'static str> {
     }
 }
 
+/// Converts a duration such as `7d` to the setting's unit. Any other value is for the broker to check.
+pub(crate) fn in_unit_of(name: &str, value: String) -> String {
+    duration::setting_value(name, &value).map_or(value, |number| number.to_string())
+}
+
+/// The options of a command that [`apply`] needs.
+#[derive(Clone, Copy)]
+pub(crate) struct ApplyOptions<'a> {
+    pub(crate) dry_run: bool,
+    pub(crate) confirm: ConfirmArgs,
+    pub(crate) connect: &'a ConnectArgs,
+}
+
 /// Changes settings, or only asks whether that could be done. If the change deletes records, this says how
 /// many, and asks on a terminal.
 pub(crate) async fn apply(
     admin: &Admin,
     resource: &ConfigResource,
     changes: &[Operation],
-    dry_run: bool,
-    confirm: ConfirmArgs,
+    options: ApplyOptions<'_>,
 ) -> Result<(), Failure> {
+    let ApplyOptions { dry_run, confirm, connect } = options;
     if warn_of_loss(admin, resource, changes).await? && !dry_run {
-        confirm.confirm_on_terminal("make this change?")?;
+        confirm.confirm_on_terminal(connect, "make this change?")?;
     }
     send(admin, resource, changes, dry_run).await
 }
@@ -199,6 +213,7 @@ mod tests {
     fn operations_are_read() {
         let text = |text: &str| text.to_owned();
         assert_eq!(operation("a.b = c=d"), Ok((text("a.b"), ConfigOperation::Set(text("c=d")))));
+        assert_eq!(operation("a.ms=7d"), Ok((text("a.ms"), ConfigOperation::Set(text("604800000")))));
         assert_eq!(operation("l+=x"), Ok((text("l"), ConfigOperation::Append(text("x")))));
         assert_eq!(operation("l-=x"), Ok((text("l"), ConfigOperation::Subtract(text("x")))));
         assert_eq!(operation("a="), Ok((text("a"), ConfigOperation::Set(String::new()))));

@@ -9,7 +9,7 @@ use klamm_config::dead_letters::GROUP_TOPIC;
 use klamm_protocol::ErrorCode;
 use tokio::time::timeout;
 
-use super::change::{ChangeRow, Operation, apply, operation};
+use super::change::{ApplyOptions, ChangeRow, Operation, apply, operation};
 use super::resource::ResourceArg;
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
@@ -26,7 +26,7 @@ pub struct SetArgs {
     /// The resource: topic/NAME, broker/ID, brokers, loggers/ID, group/NAME or client-metrics/NAME.
     #[arg(value_name = "RESOURCE")]
     resource: ResourceArg,
-    /// The new values; += and -= add and remove items of a list.
+    /// The new values, such as retention.ms=7d; += and -= add and remove items of a list.
     #[arg(required = true, value_name = "NAME=VALUE", value_parser = operation)]
     changes: Vec<Operation>,
     /// Only validate the request; change nothing.
@@ -42,7 +42,8 @@ pub struct SetArgs {
 
 pub(super) async fn run(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
-    apply(&admin, &args.resource.resource, &args.changes, args.dry_run, args.confirm).await?;
+    let options = ApplyOptions { dry_run: args.dry_run, confirm: args.confirm, connect: &args.connect };
+    apply(&admin, &args.resource.resource, &args.changes, options).await?;
     let resource = args.resource.to_string();
     ChangeRow::print(stdout, args.format.format(), &resource, &args.changes, args.dry_run)?;
     warn_of_dead_letter_topic(&admin, args).await;

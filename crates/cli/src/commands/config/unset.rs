@@ -4,7 +4,7 @@ use std::io::Write;
 
 use klamm_client::ConfigOperation;
 
-use super::change::{ChangeRow, Operation, apply};
+use super::change::{ApplyOptions, ChangeRow, Operation, apply};
 use super::resource::ResourceArg;
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
@@ -34,7 +34,8 @@ pub(super) async fn run(args: &UnsetArgs, stdout: &mut impl Write) -> Result<Exi
     let admin = args.connect.admin().await?;
     let changes: Vec<Operation> =
         args.names.iter().map(|name| (name.clone(), ConfigOperation::Delete)).collect();
-    apply(&admin, &args.resource.resource, &changes, args.dry_run, args.confirm).await?;
+    let options = ApplyOptions { dry_run: args.dry_run, confirm: args.confirm, connect: &args.connect };
+    apply(&admin, &args.resource.resource, &changes, options).await?;
     ChangeRow::print(stdout, args.format.format(), &args.resource.to_string(), &changes, args.dry_run)?;
     Ok(Exit::Done)
 }

@@ -18,9 +18,9 @@ pub struct RemoveArgs {
 
 pub(super) fn run(args: &RemoveArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mut contexts = Contexts::load()?;
-    if contexts.servers.remove(&args.name).is_none() {
+    if contexts.all.remove(&args.name).is_none() {
         return Err(Failure::unknown_context(&args.name));
     }
     contexts.current.take_if(|current| *current == args.name);
-    args.change.finish(contexts, stdout)
+    args.change.finish(&contexts, stdout)
 }

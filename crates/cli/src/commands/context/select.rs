@@ -18,9 +18,9 @@ pub struct UseArgs {
 
 pub(super) fn run(args: &UseArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mut contexts = Contexts::load()?;
-    if !contexts.servers.contains_key(&args.name) {
+    if !contexts.all.contains_key(&args.name) {
         return Err(Failure::unknown_context(&args.name));
     }
     contexts.current = Some(args.name.clone());
-    args.change.finish(contexts, stdout)
+    args.change.finish(&contexts, stdout)
 }

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use klamm_client::duration::seconds;
 use klamm_mirror::{BackError, BackPartition};
 use klamm_types::TopicName;
 use serde::Serialize;
@@ -31,8 +32,8 @@ pub struct BackArgs {
     /// The file of `klamm mirror run`.
     #[arg(long, value_name = "FILE")]
     mirror_config: PathBuf,
-    /// How many seconds the topics must have had no new record here.
-    #[arg(long, value_name = "SECONDS", default_value_t = 3)]
+    /// How long the topics must have had no new record here: seconds, or a duration such as 1m.
+    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=u16::MAX), default_value_t = 3)]
     quiet_seconds: u16,
     /// Only show what would be sent, and where the offsets would differ.
     #[arg(long)]
@@ -58,7 +59,9 @@ struct BackRow<'a> {
 }
 
 pub(super) async fn run(args: &BackArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let mirror = MirrorFile::read(&args.mirror_config, &args.connect)?.mirror(&args.connect).await?;
+    let file = MirrorFile::read(&args.mirror_config, &args.connect)?;
+    let clusters = format!("from cluster {} to the source {}", args.connect.target()?, file.source_servers);
+    let mirror = file.mirror(&args.connect).await?;
     let planned = mirror.plan_back(&args.topics, &|text| say(&printable(text))).await?;
     print(stdout, args.format.format(), &planned)?;
     if planned.iter().any(|it| it.shift.is_some()) {
@@ -76,8 +79,11 @@ pub(super) async fn run(args: &BackArgs, stdout: &mut impl Write) -> Result<Exit
     if args.dry_run {
         return Ok(Exit::Done);
     }
-    args.confirm
-        .confirm("Write these records to the source?", "this cannot be undone; confirm with --yes")?;
+    args.confirm.confirm_for(
+        &clusters,
+        "Write these records to the source?",
+        "this cannot be undone; confirm with --yes",
+    )?;
     let total: u64 = planned.iter().map(|it| it.from.distance_to(it.end)).sum();
     let done = Cell::new(0);
     let progress = RefCell::new(Progress::new());

@@ -11,6 +11,7 @@ use crate::output::columns::printable;
 use crate::output::say;
 use crate::session::ConnectArgs;
 use crate::session::properties::ClientProperties;
+use crate::session::target::server_list;
 
 /// The source may be on another continent, and a response may describe thousands of partitions.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,6 +22,7 @@ const OWN_PREFIXES: [&str; 5] = ["topic", "group", "acl", "quota", "mirror."];
 
 pub(super) struct MirrorFile {
     source: Cluster,
+    pub(super) source_servers: String,
     pub(super) selection: Selection,
     replication_factor: Option<i16>,
     pub(super) refresh_interval: Duration,
@@ -62,6 +64,7 @@ impl MirrorFile {
         }
         properties.unused().inspect(|unused| say(unused));
         Ok(Self {
+            source_servers: server_list(&servers),
             source: Cluster::new(servers, options),
             selection,
             replication_factor,

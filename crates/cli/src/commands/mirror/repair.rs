@@ -123,9 +123,11 @@ async fn new_copy(
         "the new copy is read-only, and has the source's old records; stop its consumers here until it has caught up",
     );
     if !args.repair.dry_run {
-        args.repair
-            .confirm
-            .confirm(&format!("Undo the cutover of {topic}, and mirror it again?"), "confirm with --yes")?;
+        args.repair.confirm.confirm(
+            &args.repair.connect,
+            &format!("Undo the cutover of {topic}, and mirror it again?"),
+            "confirm with --yes",
+        )?;
         mirror.request_new_copy(plan).await?;
         say("done; `klamm mirror run` creates the copy within seconds");
     }
@@ -185,7 +187,7 @@ impl RepairArgs {
         });
         self.print(found, stdout)?;
         if !self.dry_run {
-            self.confirm.confirm(question, "this cannot be undone; confirm with --yes")?;
+            self.confirm.confirm(&self.connect, question, "this cannot be undone; confirm with --yes")?;
             mirror.repair(plans).await?;
             say("done; `klamm mirror run` goes on from there within seconds");
         }

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use klamm_client::duration::seconds;
 use klamm_mirror::{ForcedStop, Mirror, Obstacle, StopError, StopOptions, Stopped, StoppedPartition};
 use klamm_types::TopicName;
 use serde::Serialize;
@@ -34,8 +35,8 @@ pub struct StopArgs {
     /// For a source that is gone: do not ask it, abort open transactions, and list what may be missing.
     #[arg(long)]
     force: bool,
-    /// How many seconds the source must have had no new record.
-    #[arg(long, value_name = "SECONDS", default_value_t = 3, conflicts_with = "force")]
+    /// How long the source must have had no new record: seconds, or a duration such as 1m.
+    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=u16::MAX), default_value_t = 3, conflicts_with = "force")]
     quiet_seconds: u16,
     /// Stop even if the mirror's user cannot see all groups, ACLs or topic settings.
     #[arg(long, conflicts_with = "force")]
@@ -73,8 +74,11 @@ pub(super) async fn run(args: &StopArgs, stdout: &mut impl Write) -> Result<Exit
     let mirror = file.mirror(&args.connect).await?;
     let mut result = attempt(&mirror, args, args.dry_run).await;
     if let Err(StopError::Blocked(obstacle @ Obstacle::Gaps(_))) = &result {
-        args.confirm
-            .confirm("Stop although these groups will not get those records here?", obstacle.fix())?;
+        args.confirm.confirm(
+            &args.connect,
+            "Stop although these groups will not get those records here?",
+            obstacle.fix(),
+        )?;
         result = attempt(&mirror, args, true).await;
     }
     let Stopped { partitions: stopped, gaps, items: found } = result?;
@@ -147,7 +151,11 @@ async fn force(args: &StopArgs, file: Option<MirrorFile>, stdout: &mut impl Writ
         "Stop {} topics without the records that are not copied yet? This cannot be undone.",
         stop.topic_count()
     );
-    args.confirm.confirm(&question, "see what may be missing with --dry-run, and confirm with --yes")?;
+    args.confirm.confirm(
+        &args.connect,
+        &question,
+        "see what may be missing with --dry-run, and confirm with --yes",
+    )?;
     let mut printed = Ok(());
     let mut has_aborted = false;
     let mut knows_all = false;

@@ -130,7 +130,7 @@ pub(in crate::commands) fn carry_out(
     if !args.goal.dry_run && (moves().next().is_some() || leave != Leave::Drain) {
         let removes = if leave == Leave::Drain { "" } else { ", and remove it from the cluster" };
         let question = format!("move {} partitions off node {}{removes}?", moves().count(), ids(nodes));
-        args.confirm.confirm(&question, "--dry-run shows the moves; --yes starts them")?;
+        args.confirm.confirm(&args.connect, &question, "--dry-run shows the moves; --yes starts them")?;
     }
     block_on(async {
         let planner = PlannerAdmin::new(args.connect.admin().await?);

@@ -89,19 +89,18 @@ pub(super) fn run(args: &AcceptLossArgs, stdout: &mut impl Write) -> Result<Exit
     if !args.dry_run {
         let question =
             format!("give up the records {start} to {} of {at} that no running replica can read?", end - 1);
-        args.confirm.confirm(&question, "lost records cannot be recovered; confirm with --yes")?;
+        args.confirm.confirm(
+            &args.connect,
+            &question,
+            "lost records cannot be recovered; confirm with --yes",
+        )?;
     }
     let changes =
         [(SETTING.to_owned(), ConfigOperation::Append(format!("{topic}:{}:{start}..{end}", at.partition)))];
     block_on(async {
-        change::apply(
-            &args.connect.admin().await?,
-            &ConfigResource::AllBrokers,
-            &changes,
-            args.dry_run,
-            args.confirm,
-        )
-        .await
+        let options =
+            change::ApplyOptions { dry_run: args.dry_run, confirm: args.confirm, connect: &args.connect };
+        change::apply(&args.connect.admin().await?, &ConfigResource::AllBrokers, &changes, options).await
     })?;
     let row = AcceptedRow {
         topic: at.topic.to_string(),

@@ -52,7 +52,11 @@ pub(super) fn run(args: &ElectArgs, stdout: &mut impl Write) -> Result<Exit, Fai
     if args.unclean && !args.dry_run {
         let names: Vec<String> = needy.iter().map(ToString::to_string).collect();
         let question = format!("elect leaders that may lack records, of {}?", names.join(", "));
-        args.confirm.confirm(&question, "lost records cannot be recovered; confirm with --yes")?;
+        args.confirm.confirm(
+            &args.connect,
+            &question,
+            "lost records cannot be recovered; confirm with --yes",
+        )?;
     }
     block_on(elect(args, &needy, stdout))
 }

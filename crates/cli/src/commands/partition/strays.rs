@@ -59,7 +59,11 @@ pub(super) fn run(args: &StraysArgs, stdout: &mut impl Write) -> Result<Exit, Fa
     }
     let bytes = size(logs.iter().map(|log| log.bytes).sum());
     let question = format!("erase the listed logs ({bytes})? Records that only they have are lost");
-    args.confirm.confirm(&question, "a stray log may be the only copy of its records; confirm with --yes")?;
+    args.confirm.confirm(
+        &args.connect,
+        &question,
+        "a stray log may be the only copy of its records; confirm with --yes",
+    )?;
     Ok(exit.max(block_on(remove(args, &logs))?))
 }
 

@@ -49,7 +49,15 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
     }
     let what = args.version.map_or_else(|| "all versions".to_owned(), |version| format!("version {version}"));
     let how = if args.permanent { " permanently" } else { "" };
-    args.confirm.confirm(&format!("delete {what} of {}{how}?", args.subject), "confirm with --yes")
+    let question = format!("delete {what} of {}{how}?", args.subject);
+    let hint = "confirm with --yes";
+    match args.shared.registry.checked_address()? {
+        Some(registry) => {
+            let urls = Vec::from_iter(registry.nodes().into_iter().map(|(url, _)| url));
+            args.confirm.confirm_for(&format!("schema registry: {}", urls.join(",")), &question, hint)
+        }
+        None => args.confirm.confirm(&args.shared.connect, &question, hint),
+    }
 }
 
 pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {

@@ -36,7 +36,11 @@ pub(super) fn run(args: &ClaimArgs, stdout: &mut impl Write) -> Result<Exit, Fai
     if args.dry_run {
         return Ok(Exit::Done);
     }
-    args.confirm.confirm("make this cluster the only owner of the object store?", "confirm with --yes")?;
+    args.confirm.confirm(
+        &args.connect,
+        "make this cluster the only owner of the object store?",
+        "confirm with --yes",
+    )?;
     block_on(async { Ok::<_, Failure>(admin().await?.claim().await?) })?;
     writeln!(stdout, "this cluster owns the object store, and has made its newest backup")?;
     Ok(Exit::Done)

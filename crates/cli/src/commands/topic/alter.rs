@@ -6,7 +6,9 @@ use klamm_client::{Admin, ConfigOperation, ConfigResource, PlannerAdmin};
 use klamm_types::TopicId;
 
 use super::complain;
-use crate::commands::config::change::{ChangeRow, Operation, apply, apply_keeping_records, operation};
+use crate::commands::config::change::{
+    ApplyOptions, ChangeRow, Operation, apply, apply_keeping_records, operation,
+};
 use crate::commands::config::resource::rejected;
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
@@ -19,7 +21,7 @@ pub struct AlterArgs {
     /// Names of the topics.
     #[arg(required = true, value_name = "TOPIC")]
     names: Vec<String>,
-    /// A setting, such as retention.ms=60000; += and -= add and remove items of a list. May be repeated.
+    /// A setting, such as retention.ms=7d; += and -= add and remove items of a list. May be repeated.
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = operation)]
     config: Vec<Operation>,
     /// A setting to reset to its default; may be repeated.
@@ -55,7 +57,9 @@ pub(super) async fn run(args: &AlterArgs, stdout: &mut impl Write) -> Result<Exi
         let outcome = if args.keep_records {
             apply_keeping_records(&admin, &resource, &changes, args.dry_run).await
         } else {
-            apply(&admin, &resource, &changes, args.dry_run, args.confirm).await
+            let options =
+                ApplyOptions { dry_run: args.dry_run, confirm: args.confirm, connect: &args.connect };
+            apply(&admin, &resource, &changes, options).await
         };
         match outcome {
             Ok(()) => ChangeRow::print(

@@ -7,6 +7,7 @@ use klamm_protocol::ErrorCode;
 use serde::Serialize;
 
 use super::{complain, say};
+use crate::commands::config::change::in_unit_of;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
@@ -23,8 +24,8 @@ pub struct CreateArgs {
     /// The number of replicas of each partition; the brokers' default.replication.factor if not given.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A topic setting, such as retention.ms=60000; may be repeated.
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting)]
+    /// A topic setting, such as retention.ms=7d; may be repeated.
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting_with_duration)]
     config: Vec<(String, String)>,
     /// Do not fail if a topic already exists.
     #[arg(long)]
@@ -55,6 +56,12 @@ pub(crate) fn setting(text: &str) -> Result<(String, String), String> {
         }
         _ => Err("not of the form NAME=VALUE".to_owned()),
     }
+}
+
+fn setting_with_duration(text: &str) -> Result<(String, String), String> {
+    let (name, value) = setting(text)?;
+    let value = in_unit_of(&name, value);
+    Ok((name, value))
 }
 
 pub(super) async fn run(args: &CreateArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {

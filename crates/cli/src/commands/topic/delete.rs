@@ -71,7 +71,11 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<Option<Undo>, Failure> {
         return Ok(None);
     }
     let question = format!("delete {} with all records?", args.names.join(", "));
-    args.confirm.confirm(&question, "this deletes all records of the topics; confirm with --yes")?;
+    args.confirm.confirm(
+        &args.connect,
+        &question,
+        "this deletes all records of the topics; confirm with --yes",
+    )?;
     Ok(undo)
 }
 

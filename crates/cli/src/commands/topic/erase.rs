@@ -30,7 +30,11 @@ pub(super) fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Fa
     let described: Vec<_> = found.map(Target::describe).collect();
     if !args.dry_run && !described.is_empty() {
         let question = format!("erase {} with all records? This cannot be undone", described.join(", "));
-        args.confirm.confirm(&question, "erased records cannot be recovered; confirm with --yes")?;
+        args.confirm.confirm(
+            &args.connect,
+            &question,
+            "erased records cannot be recovered; confirm with --yes",
+        )?;
     }
     block_on(erase(args, &targets, stdout))
 }

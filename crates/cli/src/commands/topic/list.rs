@@ -6,6 +6,7 @@ use klamm_client::status::PartitionCounts;
 use klamm_registry::client::schema_topics;
 use serde::Serialize;
 
+use super::pattern::Pattern;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::Columns;
 use crate::output::{Format, json};
@@ -14,6 +15,9 @@ use crate::session::{ConnectArgs, FormatArgs};
 /// The topics to list.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
+    /// Only the topics whose whole name matches, such as 'orders-*'; * stands for any text, and ? for one character.
+    #[arg(value_name = "PATTERN")]
+    pattern: Option<Pattern>,
     /// Leave out internal topics.
     #[arg(long)]
     exclude_internal: bool,
@@ -41,9 +45,12 @@ struct TopicRow<'a> {
 pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
     if args.deleted {
-        return super::trash::list(&admin, args.format.format(), stdout).await;
+        return super::trash::list(&admin, args.pattern.as_ref(), args.format.format(), stdout).await;
     }
     let mut topics = admin.list_topics().await?;
+    if let Some(pattern) = &args.pattern {
+        pattern.retain(&mut topics, |topic| topic.view.name.as_str());
+    }
     let with_schemas = schema_topics(admin.cluster()).await?;
     for topic in &mut topics {
         topic.view.is_internal |= with_schemas.contains(&topic.view.name);

@@ -6,6 +6,7 @@ use klamm_client::{Admin, DeletedTopic, Trash, TrashAdmin, TrashOutlook};
 use klamm_types::{Timestamp, TopicId};
 use serde::Serialize;
 
+use super::pattern::Pattern;
 use super::say;
 use crate::clock;
 use crate::exit::{Exit, Failure};
@@ -44,9 +45,18 @@ pub(super) fn named<'a>(trash: &'a Trash, name: &str, id: Option<TopicId>) -> Ve
 }
 
 /// `klamm topic list --deleted`.
-pub(super) async fn list(admin: &Admin, format: Format, stdout: &mut impl Write) -> Result<Exit, Failure> {
+pub(super) async fn list(
+    admin: &Admin,
+    pattern: Option<&Pattern>,
+    format: Format,
+    stdout: &mut impl Write,
+) -> Result<Exit, Failure> {
     let trash = load(admin).await?;
-    let topics = trash.topics.iter().map(|topic| DeletedRow {
+    let mut topics = Vec::from_iter(&trash.topics);
+    if let Some(pattern) = pattern {
+        pattern.retain(&mut topics, |topic| topic.name.as_str());
+    }
+    let topics = topics.into_iter().map(|topic| DeletedRow {
         topic: &topic.name,
         topic_id: topic.id.to_string(),
         partitions: topic.partitions,

@@ -55,7 +55,11 @@ pub(super) fn run(args: &TrimArgs, stdout: &mut impl Write) -> Result<Exit, Fail
     if !args.dry_run && !cuts.is_empty() {
         let records: u64 = cuts.iter().filter_map(|(_, cut)| cut.records().ok()).sum();
         let question = format!("delete {records} records of {}?", args.topic.0);
-        args.confirm.confirm(&question, "deleted records cannot be recovered; confirm with --yes")?;
+        args.confirm.confirm(
+            &args.connect,
+            &question,
+            "deleted records cannot be recovered; confirm with --yes",
+        )?;
     }
     block_on(cut(args, cuts, stdout))
 }

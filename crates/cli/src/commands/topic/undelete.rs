@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use klamm_client::duration::seconds;
 use klamm_client::undelete::{self, DRAIN_SECONDS, Outcome, Plan};
 use klamm_client::{
     Admin, ClientError, DeletedTopic, Isolation, OffsetSpec, TopicView, TrashAdmin, UndeleteRequest,
@@ -35,8 +36,9 @@ pub struct UndeleteArgs {
     /// If a new topic has the name, put that one aside under this name. Default without --as: NAME-interim.
     #[arg(long, value_name = "OTHER")]
     aside: Option<TopicName>,
-    /// Pause writes to such a topic for at most this long, until its running groups have finished it.
-    #[arg(long, value_name = "SECONDS", default_value_t = DRAIN_SECONDS, value_parser = clap::value_parser!(u64).range(0..=80))]
+    /// Pause writes to such a topic for at most this long, until its running groups have finished it: seconds, or a
+    /// duration such as 1m.
+    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=80_u64), default_value_t = DRAIN_SECONDS)]
     drain: u64,
     /// Do not bring back the ACLs that were removed with the topic.
     #[arg(long)]
@@ -182,12 +184,16 @@ async fn carry_out(
     }
     if plan.gives_access() {
         let hint = "--yes gives these users access; to refuse it, use --keep-acls for a removed ACL, and `klamm acl remove` for a newer one";
-        args.confirm.confirm("give these users access?", hint)?;
+        args.confirm.confirm(&args.connect, "give these users access?", hint)?;
     }
     if !plan.memberless_groups.is_empty() {
         let hint =
             "stop the consumers of the groups without members, repeat this with --yes, and start them again";
-        args.confirm.confirm("are the consumers of the groups without members stopped?", hint)?;
+        args.confirm.confirm(
+            &args.connect,
+            "are the consumers of the groups without members stopped?",
+            hint,
+        )?;
     }
     Ok(Box::pin(plan.apply(admin, Duration::from_secs(args.drain))).await.map(Some))
 }
