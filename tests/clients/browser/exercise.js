@@ -313,6 +313,8 @@ async function share(page) {
     return members.length === 2 && members.every(({ cells }) => cells[3].innerText === "1" && cells[4].innerText === "0");
   }, POLLING);
   await see(page, DRAWN);
+  await see(page, "Recent rebalances");
+  await see(page, "client.id=billing-1");
   await inspect(page, "group");
   await ask("leave");
   await page.waitForFunction(() => !document.querySelector("#members"), POLLING);
@@ -430,7 +432,7 @@ async function odd(page) {
   await open(page, "/new-topic", "Create topic");
   await fill(page, "name", "odd");
   await fill(page, "settings", "max.message.bytes=8388608\nretention.ms=-1\nsegment.ms=7d");
-  await see(page, "--config segment.ms=604800000");
+  await see(page, "--config segment.ms=7d");
   await follow(page, "form.tall button.main");
   await ask("produce odd values");
   await open(page, "/topics/odd", "read 4 of 4");
@@ -467,16 +469,23 @@ async function deadLetter(page) {
 async function lose(page) {
   await open(page, "/cluster", "3 of 3");
   const lost = await ask("kill");
-  await see(page, `klamm node remove ${lost}`);
+  await see(page, `If node ${lost} will not return`);
   await see(page, "Spread of data and leaders");
-  assert.match(await page.$eval("#problems", (list) => list.innerText), /^[^`]*Cause[^`]*Evidence[^`]*Command[^`]*$/);
+  await see(page, "with a replica out of sync");
+  const listed = await page.$eval("#problems", (list) => list.innerText);
+  assert.match(listed, /^[^`]*Cause[^`]*Evidence[^`]*Remedy[^`]*start node[^`]*Otherwise[^`]*$/);
+  assert.doesNotMatch(listed, /is offline|under-replicated|klamm node remove/);
+  await activate(page, "#problems details:last-child summary");
+  // A refresh replaces the whole part if a line comes or goes. The fold must stay open.
+  const line = await page.evaluateHandle(() => document.querySelector("#cluster").appendChild(document.createElement("p")));
+  await page.waitForFunction((added) => !added.isConnected, POLLING, line);
+  await see(page, `klamm node remove ${lost}`);
   const wraps = (label) => {
     const text = document.createRange();
     text.selectNodeContents(label);
     return text.getClientRects().length > 1;
   };
-  assert(!(await page.$eval("#problems dt:last-of-type", wraps)), "the label Command wraps");
-  await see(page, "under-replicated");
+  assert(!(await page.$eval("#problems dt:last-of-type", wraps)), "the label Otherwise wraps");
   await page.waitForFunction((id) => /^\d/.test(document.querySelectorAll("tbody.rows tr")[id - 1].cells[6].innerText), POLLING, lost);
   await inspect(page, "cluster");
   await open(page, "/partitions?state=under-replicated", "Out of sync");

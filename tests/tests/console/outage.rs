@@ -24,10 +24,10 @@ async fn a_node_that_is_down_is_named_and_still_gets_replicas() {
     };
     let first = wait_for("an offline broker", Duration::from_secs(120), attempt).await.unwrap();
     let problems = between(&first, "id=\"problems\"", "</ul>").next().expect(&first);
-    assert!(
-        problems.contains(&format!("broker {lost} is offline")) && !first.contains("All is well"),
-        "{first}"
-    );
+    // The findings may have noticed the loss by now.
+    let names = [format!("broker {lost} is offline"), format!("broker {lost} at ")];
+    let entries: usize = names.iter().map(|name| problems.matches(name.as_str()).count()).sum();
+    assert!(entries == 1 && !first.contains("All is well"), "{first}");
 
     let form = browser.see("/new-topic", "2 of 3 brokers are up").await;
     let created = Session::open(&browser).send(&form, &[("name", "orders"), ("partitions", "1")]).await;

@@ -124,7 +124,8 @@ async fn no_page_waits_for_the_whole_cluster(broker: &LargeBroker, browser: &Bro
     // The rows of a group have their lag before the offsets of its last topic are known.
     broker.hold(|request| matches!(request, Request::ListOffsets(request) if request.topics.iter().any(|topic| topic.name == "topic-09999")));
     let group = browser.see("/group?id=all", "1–50 of 105000").await;
-    assert!(group.contains("counting…") && group.contains("<td class=\"number\">20</td>"), "{group}");
+    let lag = "<td class=\"number\">20<div><span class=\"badge bad\">5 deleted unread<";
+    assert!(group.contains("counting…") && group.contains(lag), "{group}");
     broker.hold(|_| false);
 }
 

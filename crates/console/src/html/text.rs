@@ -4,6 +4,7 @@ use std::fmt::{self, Write};
 
 use askama::filters::Escaper;
 use chrono::{DateTime, NaiveDateTime};
+use klamm_client::duration;
 use klamm_types::Timestamp;
 
 /// Escapes markup, and draws control and direction characters as codes, so that a name cannot pose as another one.
@@ -115,25 +116,9 @@ pub(crate) fn time_element(at: Timestamp) -> String {
     }
 }
 
-/// Reads a duration such as `7d`, `1h30m` or `3 h 10 min`, in milliseconds.
-pub(crate) fn read_span(text: &str) -> Option<i64> {
-    let mut rest = Some(text.trim()).filter(|text| !text.is_empty())?;
-    let mut total = 0_i64;
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        let millis = match unit.trim() {
-            "ms" | "millisecond" | "milliseconds" => 1,
-            "s" | "second" | "seconds" => 1_000,
-            "m" | "min" | "minute" | "minutes" => 60_000,
-            "h" | "hour" | "hours" => 3_600_000,
-            "d" | "day" | "days" => 86_400_000,
-            _ => return None,
-        };
-        total = total.checked_add(number.parse::<i64>().ok()?.checked_mul(millis)?)?;
-        rest = after;
-    }
-    Some(total)
+/// The parts of a text, and whether each is code. Findings and advice put commands between backticks.
+pub(crate) fn code_parts(text: &str) -> Vec<(&str, bool)> {
+    text.split('`').zip([false, true].into_iter().cycle()).collect()
 }
 
 /// How to write what [`read_time`] reads.
@@ -149,7 +134,7 @@ pub(crate) fn read_time(text: &str, now: Timestamp) -> Option<Timestamp> {
         let is_doubtful = matches!(millis, 2_001..2_100 | 10_000_000..100_000_000_000);
         return (!is_doubtful).then_some(Timestamp(millis));
     }
-    if let Some(millis) = read_span(text) {
+    if let Some(millis) = duration::millis(text) {
         return now.0.checked_sub(millis).map(Timestamp);
     }
     let text = text.replace('T', " ");

@@ -5,3 +5,4 @@ pub(crate) mod mirrors;
 mod moves;
 pub(crate) mod overview;
 pub(crate) mod partitions;
+mod problems;

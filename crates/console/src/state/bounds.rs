@@ -178,6 +178,11 @@ impl Bounds {
         RecordCount { records: count(self.records()), notes: self.notes() }
     }
 
+    /// The number of records after a committed offset that were deleted.
+    pub(crate) fn deleted_unread(&self, at: &TopicPartition, committed: Offset) -> Option<u64> {
+        self.found.get(at).map(|&(start, end)| LogRange { start, end }.deleted_unread(committed))
+    }
+
     /// The lag of a committed offset. Deleted records do not count.
     pub(crate) fn lag(&self, at: &TopicPartition, committed: Offset) -> Option<u64> {
         self.found.get(at).map(|&(start, end)| LogRange { start, end }.lag(committed))

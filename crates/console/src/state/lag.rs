@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klamm_client::{
     Admin, ApiError, ClientError, CommittedOffset, DeadLetterTopic, GroupDescription, GroupMember,
-    PartitionLag, ShareGroup, ShareRecords,
+    PartitionLag, RebalanceHistory, ShareGroup, ShareRecords,
 };
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, TopicName, TopicPartition};
@@ -33,6 +33,8 @@ pub(crate) type OwnedPartition = (PartitionLag, Option<usize>);
 pub(crate) struct GroupLag {
     pub(crate) group: Arc<GroupDescription>,
     pub(crate) rights: GroupRights,
+    /// `None` if the broker keeps no history. An error here leaves the rest of the page usable.
+    pub(crate) rebalances: Result<Option<RebalanceHistory>, ClientError>,
     /// Each partition with a commit or an owner. Those of a large group lack their start and end offsets.
     pub(crate) partitions: Arc<[OwnedPartition]>,
     /// Empty in the first part of a load.
@@ -57,6 +59,8 @@ pub(crate) struct LagSums {
     /// In the order of the members.
     pub(crate) members: Vec<LagSum>,
     pub(crate) uncommitted: usize,
+    /// Records that were deleted before the group read them. They are not part of the lag.
+    pub(crate) deleted_unread: u64,
     /// Partitions whose leader did not respond.
     pub(crate) unavailable: usize,
 }
@@ -110,18 +114,20 @@ impl GroupLag {
     pub(crate) async fn load(admin: Admin, id: String, load: Load<Self>) -> Result<Self, Failure> {
         let group = Arc::new(describe(&admin, &id).await?);
         let rights = GroupRights::of(&admin, &group).await;
+        let rebalances = admin.rebalances(&id).await;
         let committed = CommittedOffset::of_group(&admin, &id, group.kind).await?;
         let mut partitions = partitions_of(&group, committed);
         if partitions.len() <= SLICE_PARTITIONS {
             let bounds = add_bounds(&admin, &mut partitions).await;
             let sums = LagSums::new(&group, &partitions, &bounds);
             let queue = Queue::load(&admin, &group, &partitions).await?;
-            return Ok(Self { group, rights, partitions: partitions.into(), sums, queue });
+            return Ok(Self { group, rights, rebalances, partitions: partitions.into(), sums, queue });
         }
         let partitions: Arc<[_]> = partitions.into();
         load.publish(|| Self {
             group: Arc::clone(&group),
             rights,
+            rebalances: rebalances.clone(),
             partitions: Arc::clone(&partitions),
             sums: LagSums::default(),
             queue: None,
@@ -133,7 +139,14 @@ impl GroupLag {
             partitions.iter().map(|(lag, _)| (lag.partition.clone(), commit(lag))).collect();
         let bounds = Bounds::for_lag(admin.cluster(), &commits, &load.pace).await;
         let queue = Queue::load(&admin, &group, &partitions).await?;
-        Ok(Self { sums: LagSums::new(&group, &partitions, &bounds), group, rights, partitions, queue })
+        Ok(Self {
+            sums: LagSums::new(&group, &partitions, &bounds),
+            group,
+            rights,
+            rebalances,
+            partitions,
+            queue,
+        })
     }
 
     /// Whether the sums take several requests, and a page must get the offsets of its rows with [`Self::refresh`].
@@ -195,6 +208,8 @@ async fn add_bounds(admin: &Admin, rows: &mut [OwnedPartition]) -> Bounds {
 impl LagSums {
     fn new(group: &GroupDescription, partitions: &[OwnedPartition], bounds: &Bounds) -> Self {
         let records = |lag: &PartitionLag| bounds.group_lag(&lag.partition, lag.committed.as_ref()?);
+        let deleted =
+            |lag: &PartitionLag| bounds.deleted_unread(&lag.partition, lag.committed.as_ref()?.offset);
         // The members of a share group read the same partitions, so each is summed separately.
         let of_member = |member: &GroupMember| {
             let mut sum = LagSum::default();
@@ -219,6 +234,10 @@ impl LagSums {
             topics,
             members: group.members.iter().map(of_member).collect(),
             uncommitted: partitions.iter().filter(|(lag, _)| lag.committed.is_none()).count(),
+            deleted_unread: partitions
+                .iter()
+                .filter_map(|(lag, _)| deleted(lag))
+                .fold(0, u64::saturating_add),
             unavailable: bounds.failed.len(),
         }
     }

@@ -7,68 +7,23 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
-use klamm_client::status::{DiskSpace, PartitionState};
-use klamm_client::why::{self, Finding};
-use klamm_client::{Admin, BrokerDescription, ClientError, Reassignment, TopicView};
+use klamm_client::why::Step;
+use klamm_client::{Admin, BrokerDescription, ClientError, TopicView};
 use klamm_types::BrokerId;
 use tokio::time::timeout;
 
 use super::moves::{Moves, Spread};
+use super::problems::{self, Problem, Severity};
 use crate::app::App;
 use crate::failure::{Failure, is_forbidden};
 use crate::html::page::{self, Frame, Section};
-use crate::html::text::{bytes, count, now, span};
+use crate::html::text::{bytes, count};
 use crate::pages::charts::{Charts, RangeQuery};
 use crate::state::cached::DataAge;
 use crate::state::disks::Disk;
-use crate::state::health::{self, StateText as _};
-use crate::state::topic_list::Topics;
 
-/// The most partitions that are listed as examples of a problem.
-const NAMED_MAX: usize = 3;
 /// How long the page waits for the quorum. Without a majority, the request is retried until its timeout.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The severity of a problem, worst first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Severity {
-    /// Clients cannot read or write.
-    Failing,
-    /// One more failure would affect clients.
-    Endangered,
-    /// Works, but not as it should.
-    Uneven,
-}
-
-struct Problem {
-    severity: Severity,
-    what: String,
-    /// The page with the details.
-    link: String,
-    /// The code of a finding.
-    code: String,
-    /// What shows the problem, such as the first of the affected partitions.
-    evidence: Vec<String>,
-    /// What it means, or what to do.
-    advice: String,
-    /// The command that shows or fixes the problem.
-    command: String,
-}
-
-impl Problem {
-    fn label(&self) -> &'static str {
-        match self.severity {
-            Severity::Failing => "failing",
-            Severity::Endangered => "at risk",
-            Severity::Uneven => "note",
-        }
-    }
-
-    /// The parts of one of its texts, and whether each is a command. Findings put commands between backticks.
-    fn parts<'a>(&self, text: &'a str) -> Vec<(&'a str, bool)> {
-        text.split('`').zip([false, true].into_iter().cycle()).collect()
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Controller {
@@ -174,11 +129,11 @@ pub(crate) async fn show(app: App, Query(range): Query<RangeQuery>) -> Result<Re
     // Apache Kafka before 4.0 does not list fenced brokers, but their replicas name them.
     let mut brokers: BTreeMap<_, Option<&BrokerDescription>> = counts.keys().map(|id| (*id, None)).collect();
     brokers.extend(cluster.brokers.iter().map(|broker| (broker.id, Some(broker))));
-    let mut problems = Vec::new();
+    let mut of_disks = Vec::new();
     let rows = brokers.into_iter().map(|(id, broker)| {
         let is_up = broker.is_some_and(|broker| !broker.is_fenced);
         let disks = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&id)).filter(|_| is_up);
-        problems.extend(disks.into_iter().flatten().filter_map(|disk| of_disk(id, disk)));
+        of_disks.extend(disks.into_iter().flatten().filter_map(|disk| problems::of_disk(id, disk)));
         BrokerRow {
             id: id.0,
             state: if is_up { "up" } else { "offline" },
@@ -191,13 +146,8 @@ pub(crate) async fn show(app: App, Query(range): Query<RangeQuery>) -> Result<Re
         }
     });
     let rows: Vec<_> = rows.collect();
-    problems
-        .extend(of_partitions(&snapshot.value, diagnosis.as_ref().map_or(&[], |found| &found.reassignments)));
-    // The findings are loaded in the background, so they may be older than the list of brokers.
-    problems.extend(rows.iter().filter(|row| row.state != "up").map(of_offline));
-    problems.sort_by_key(|problem| problem.severity);
-    // The causes come before their effects.
-    problems.splice(..0, diagnosis.iter().flat_map(|found| &found.findings).map(of_finding));
+    let offline = Vec::from_iter(rows.iter().filter(|row| row.state != "up").map(|row| BrokerId(row.id)));
+    let problems = problems::list(&snapshot.value, diagnosis.as_deref(), &offline, of_disks);
     let loads: Vec<_> =
         rows.iter().filter_map(|row| Some((row.id, row.log_bytes?, row.counts.leads))).collect();
     Ok(page::show(&ClusterPage {
@@ -227,37 +177,6 @@ async fn controller(admin: &Admin) -> Controller {
     }
 }
 
-fn of_finding(finding: &Finding) -> Problem {
-    let since = finding
-        .since
-        .map(|since| format!("began {} ago", span(now().millis_since(since).max(0).unsigned_abs())));
-    Problem {
-        severity: if finding.severity == why::Severity::Failing {
-            Severity::Failing
-        } else {
-            Severity::Endangered
-        },
-        what: finding.what.clone(),
-        link: finding.nodes.first().map(|id| format!("/partitions?broker={id}")).unwrap_or_default(),
-        code: finding.code.clone(),
-        evidence: finding.evidence.iter().cloned().chain(since).collect(),
-        advice: finding.advice_text(),
-        command: finding.command.clone(),
-    }
-}
-
-fn of_offline(broker: &BrokerRow) -> Problem {
-    Problem {
-        severity: Severity::Endangered,
-        what: format!("broker {} is offline", broker.id),
-        link: format!("/partitions?broker={}", broker.id),
-        code: String::new(),
-        evidence: Vec::new(),
-        advice: "Start it again, or remove it from the cluster.".to_owned(),
-        command: "klamm why".to_owned(),
-    }
-}
-
 fn replica_counts(topics: &[Arc<TopicView>]) -> BTreeMap<BrokerId, ReplicaCounts> {
     let mut all: BTreeMap<BrokerId, ReplicaCounts> = BTreeMap::new();
     for partition in topics.iter().flat_map(|topic| &topic.partitions) {
@@ -269,135 +188,4 @@ fn replica_counts(topics: &[Arc<TopicView>]) -> BTreeMap<BrokerId, ReplicaCounts
         }
     }
     all
-}
-
-/// Returns a problem for each unhealthy state of partitions. Replicas that a reassignment is still adding do
-/// not count as missing.
-fn of_partitions(topics: &Topics, reassignments: &[Reassignment]) -> Vec<Problem> {
-    let adding: BTreeMap<_, _> = reassignments
-        .iter()
-        .map(|one| ((one.partition.topic.as_str(), one.partition.partition), one.adding.len()))
-        .collect();
-    let is_only_moving = |one: &health::Partition<'_>| {
-        let adding = adding.get(&(one.topic.name.as_str(), one.view.partition));
-        one.state == PartitionState::UnderReplicated
-            && adding.is_some_and(|count| !one.view.is_under_replicated_except(*count))
-    };
-    let mut found: BTreeMap<PartitionState, (u64, Vec<String>)> = BTreeMap::new();
-    for one in
-        health::partitions(topics).filter(|one| one.state != PartitionState::InSync && !is_only_moving(one))
-    {
-        let (total, examples) = found.entry(one.state).or_default();
-        *total += 1;
-        if examples.len() < NAMED_MAX {
-            examples.push(format!("{}-{}", one.topic.name, one.view.partition));
-        }
-    }
-    let problem = |(state, (total, examples)): (PartitionState, (u64, Vec<String>))| {
-        let (severity, why, command) = explanation(state)?;
-        let noun = if total == 1 { "partition" } else { "partitions" };
-        let more = if total > examples.len() as u64 { ", …" } else { "" };
-        Some(Problem {
-            severity,
-            what: format!("{} {noun} {}", count(total), state.label()),
-            link: format!("/partitions?state={}", state.key()),
-            code: String::new(),
-            evidence: vec![format!("{}{more}", examples.join(", "))],
-            advice: why.to_owned(),
-            command: command.to_owned(),
-        })
-    };
-    found.into_iter().filter_map(problem).collect()
-}
-
-/// How bad a state is, why it occurs, and the command for it.
-fn explanation(state: PartitionState) -> Option<(Severity, &'static str, &'static str)> {
-    Some(match state {
-        PartitionState::Offline => (
-            Severity::Failing,
-            "No in-sync replica is on a broker that runs. Start the brokers that have them.",
-            "klamm partition list --unavailable",
-        ),
-        PartitionState::UnderMinIsr => (
-            Severity::Failing,
-            "Producers with acks=all get errors until enough replicas have caught up.",
-            "klamm topic describe --under-min-isr",
-        ),
-        PartitionState::UnderReplicated => (
-            Severity::Endangered,
-            "A replica is on a broker that is down, or has not caught up yet.",
-            "klamm partition list --under-replicated",
-        ),
-        PartitionState::NotPreferred => (
-            Severity::Uneven,
-            "After a restart leaderships go back by themselves; until then the load is uneven.",
-            "klamm partition elect --all",
-        ),
-        PartitionState::InSync => return None,
-    })
-}
-
-fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
-    let path = &dir.path;
-    let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
-    (DiskSpace::new(total, free) == DiskSpace::NearlyFull).then(|| Problem {
-        severity: Severity::Endangered,
-        what: format!("the disk of {path} of broker {broker} is nearly full"),
-        link: format!("/broker?id={broker}"),
-        code: String::new(),
-        evidence: vec![format!("{} of {} are free", bytes(free), bytes(total))],
-        advice: "A full disk takes no records.".to_owned(),
-        command: "klamm topic alter TOPIC --config retention.ms=...".to_owned(),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use klamm_client::PartitionView;
-    use klamm_types::{LeaderEpoch, PartitionId};
-
-    fn partition(number: i32, leader: Option<i32>, replicas: &[i32], in_sync: &[i32]) -> PartitionView {
-        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
-        PartitionView {
-            partition: PartitionId(number),
-            leader: leader.map(BrokerId),
-            leader_epoch: LeaderEpoch(0),
-            replicas: ids(replicas),
-            in_sync_replicas: ids(in_sync),
-            offline_replicas: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn partitions_are_classified_by_their_effect_on_clients() {
-        let partitions = vec![
-            partition(0, Some(1), &[1, 2, 3], &[1, 2, 3]),
-            partition(1, None, &[1, 2, 3], &[1]),
-            partition(2, Some(1), &[1, 2, 3], &[1]),
-            partition(3, Some(1), &[1, 2, 3], &[1, 2]),
-            partition(4, Some(2), &[1, 2, 3], &[1, 2, 3]),
-        ];
-        let topic = TopicView {
-            name: "t".to_owned(),
-            topic_id: klamm_protocol::Uuid::ZERO,
-            is_internal: false,
-            partitions,
-        };
-        let partitions = vec![partition(0, None, &[1], &[1])];
-        let internal = TopicView { name: "__a".to_owned(), is_internal: true, partitions, ..topic.clone() };
-        let all = vec![Arc::new(internal), Arc::new(topic)];
-        let found = of_partitions(&Topics { all, minimums: [("t".to_owned(), 2)].into() }, &[]);
-        let texts: Vec<_> =
-            found.iter().map(|problem| format!("{}: {}", problem.what, problem.evidence[0])).collect();
-        assert_eq!(
-            texts,
-            [
-                "2 partitions offline: t-1, __a-0",
-                "1 partition below min.insync.replicas: t-2",
-                "1 partition under-replicated: t-3",
-                "1 partition not led by the preferred replica: t-4",
-            ]
-        );
-    }
 }

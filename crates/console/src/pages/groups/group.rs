@@ -3,14 +3,17 @@
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
-use klamm_client::{DeadLetterTopic, GroupMember, Operation, PartitionLag, ShareRecords, StreamsStatus};
+use klamm_client::{
+    ClientError, DeadLetterTopic, GroupMember, Operation, PartitionLag, RebalanceHistory, ShareRecords,
+    StreamsStatus,
+};
 use klamm_types::{Offset, Timestamp, TopicName};
 use serde::Deserialize;
 
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::text::{count, now, span};
+use crate::html::text::{count, counted, now, span, time_element};
 use crate::pages::charts::{Charts, RangeQuery};
 use crate::pages::topics::record::offset_link;
 use crate::state::cached::DataAge;
@@ -42,6 +45,7 @@ struct Row {
     start_link: Option<String>,
     lag: Option<String>,
     lag_time: Option<String>,
+    deleted_unread: Option<String>,
     /// How much of the log is consumed, in percent.
     read: u64,
     member: Option<String>,
@@ -67,6 +71,17 @@ struct QueueFacts<'a> {
     dead_letter_records: Option<String>,
 }
 
+/// The recent rebalances, as far as the coordinator knows them.
+#[derive(Default)]
+struct Rebalances {
+    /// Names the cause that keeps repeating.
+    storm: Option<String>,
+    /// The time as HTML, and the cause; the newest first.
+    rows: Vec<(String, String)>,
+    /// Why they could not be loaded.
+    error: Option<String>,
+}
+
 #[derive(Template)]
 #[template(path = "group.html")]
 struct GroupPage<'a> {
@@ -89,6 +104,8 @@ struct GroupPage<'a> {
     /// Partitions without a commit, and those whose leader does not answer.
     uncommitted: usize,
     unavailable: usize,
+    deleted_unread: Option<String>,
+    rebalances: Rebalances,
     charts: Charts,
     pagination: Pagination,
     rows: Vec<Row>,
@@ -129,15 +146,8 @@ pub(crate) async fn show(
         let records = all.queue.as_ref().and_then(|queue| queue.records.get(&lag.partition).copied());
         Row::new(lag, owner.and_then(|index| group.members.get(index)), records.unwrap_or_default(), now)
     };
-    let members = group.members.iter().enumerate().take(MEMBERS_MAX).map(|(index, member)| MemberRow {
-        member,
-        partitions: member.partitions.len(),
-        lag: sums.members.get(index).map_or_else(|| "–".to_owned(), LagSum::text),
-        tasks: member.streams.as_ref().map(|streams| {
-            let copies = [&streams.standby_tasks[..], &streams.warmup_tasks[..]].concat();
-            [task_list(&streams.active_tasks), task_list(&copies)]
-        }),
-    });
+    let members = group.members.iter().enumerate().take(MEMBERS_MAX);
+    let members = members.map(|(index, member)| MemberRow::new(member, sums.members.get(index)));
     let mut starts = all.partitions.iter().filter_map(|(lag, _)| lag.committed.as_ref());
     Ok(page::show(&GroupPage {
         frame: app.frame(Section::Groups),
@@ -160,6 +170,8 @@ pub(crate) async fn show(
             .unwrap_or_default(),
         uncommitted: sums.uncommitted,
         unavailable: sums.unavailable,
+        deleted_unread: (sums.deleted_unread > 0).then(|| counted(sums.deleted_unread, "record")),
+        rebalances: Rebalances::new(&all.rebalances, now),
         charts: Charts::of_group(app.history(), &range, &id, &sums.topics),
         rows: lags.iter().zip(owners).map(row).collect(),
         topic_count: sums.topics.len(),
@@ -172,6 +184,34 @@ pub(crate) async fn show(
         state: group.state.clone(),
         id,
     }))
+}
+
+impl<'a> MemberRow<'a> {
+    fn new(member: &'a GroupMember, lag: Option<&LagSum>) -> Self {
+        Self {
+            member,
+            partitions: member.partitions.len(),
+            lag: lag.map_or_else(|| "–".to_owned(), LagSum::text),
+            tasks: member.streams.as_ref().map(|streams| {
+                let copies = [&streams.standby_tasks[..], &streams.warmup_tasks[..]].concat();
+                [task_list(&streams.active_tasks), task_list(&copies)]
+            }),
+        }
+    }
+}
+
+impl Rebalances {
+    fn new(loaded: &Result<Option<RebalanceHistory>, ClientError>, now: Timestamp) -> Self {
+        match loaded {
+            Ok(Some(history)) => Self {
+                storm: history.storm(now),
+                rows: history.recent.iter().map(|one| (time_element(one.at), one.to_string())).collect(),
+                error: None,
+            },
+            Ok(None) => Self::default(),
+            Err(error) => Self { error: Some(error.to_string()), ..Self::default() },
+        }
+    }
 }
 
 impl<'a> QueueFacts<'a> {
@@ -208,6 +248,7 @@ impl Row {
             start_link: link(lag.log_start),
             lag: lag.records().map(count),
             lag_time: lag.millis(now).filter(|millis| *millis > 0).map(span),
+            deleted_unread: Some(lag.deleted_unread()).filter(|records| *records > 0).map(count),
             read: read_part(lag),
             member: owner.map(|member| member.client_id.clone()),
             host: owner.map(|member| member.host.trim_start_matches('/').to_owned()).unwrap_or_default(),
