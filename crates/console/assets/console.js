@@ -3,6 +3,9 @@
 
 /** @typedef {"light" | "dark" | null} Theme `null` follows the system. */
 
+/** The path prefix of the pages, without a final slash. It is empty unless a reverse proxy serves them under one. */
+const PREFIX = new URL(".", /** @type {HTMLScriptElement} */ (document.currentScript).src).pathname.slice(0, -1);
+
 /** @param {Theme} theme */
 function setTheme(theme) {
   if (theme) document.documentElement.dataset.theme = theme;
@@ -121,11 +124,23 @@ function switchTheme() {
  * @param {ChildNode} fresh
  */
 function patch(old, fresh) {
-  if (old instanceof HTMLDetailsElement && fresh instanceof HTMLDetailsElement) fresh.open = old.open;
   if (old.isEqualNode(fresh)) return;
   const children = [...fresh.childNodes];
   if (old.childNodes.length !== children.length || !old.cloneNode().isEqualNode(fresh.cloneNode())) old.replaceWith(fresh);
   else [...old.childNodes].forEach((child, index) => patch(child, children[index]));
+}
+
+/**
+ * Opens the folds of `fresh` that are open in `old`. They are matched by their summaries, since they may have moved.
+ * @param {Element} old
+ * @param {Element} fresh
+ */
+function keepFolds(old, fresh) {
+  const known = [...old.querySelectorAll("details")];
+  for (const fold of fresh.querySelectorAll("details")) {
+    const index = known.findIndex((one) => one.children[0].isEqualNode(fold.children[0]));
+    if (index >= 0) fold.open = known.splice(index, 1)[0].open;
+  }
 }
 
 /**
@@ -138,7 +153,9 @@ function update(page) {
   if (!find("#pending", page)) find("#pending")?.replaceWith(...page.querySelectorAll("#content > *"));
   for (const old of document.querySelectorAll("[data-fresh]")) {
     const fresh = page.getElementById(old.id);
-    if (fresh) patch(old, fresh);
+    if (!fresh) continue;
+    keepFolds(old, fresh);
+    patch(old, fresh);
   }
   if (!focused || focused.isConnected) return;
   const controls = [...document.querySelectorAll("[data-fresh] :is(a, button)")];
@@ -292,20 +309,6 @@ function forgetPartition(event) {
   if (partition instanceof HTMLInputElement && partition.value === partition.defaultValue) partition.value = "";
 }
 
-/** @type {Record<string, number>} The units of a duration, in milliseconds. */
-const UNITS = { ms: 1, millisecond: 1, s: 1e3, second: 1e3, m: 6e4, min: 6e4, minute: 6e4, h: 36e5, hour: 36e5, d: 864e5, day: 864e5 };
-
-/**
- * A setting of a topic as the command takes it, which knows no durations such as `7d`.
- * @param {string} setting
- */
-const inMilliseconds = (setting) =>
-  setting.replace(/(?<=\.ms=)(?:\d+ *[a-z]+ *)+$/, (duration) => {
-    const parts = [...duration.matchAll(/(\d+) *([a-z]+)/g)];
-    const total = parts.reduce((sum, [, number, unit]) => sum + Number(number) * (UNITS[unit] ?? UNITS[unit.replace(/s$/, "")]), 0);
-    return Number.isSafeInteger(total) ? String(total) : duration;
-  });
-
 /** Keeps the command below the form for a new topic equal to the form. */
 function showCreateCommand() {
   const command = find("#create-command");
@@ -319,7 +322,7 @@ function showCreateCommand() {
   if (value("partitions")) words.push("--partitions", value("partitions"));
   if (value("replicas")) words.push("--replication-factor", value("replicas"));
   for (const line of value("settings").split("\n")) {
-    if (line.trim()) words.push("--config", inMilliseconds(line.trim().replace(/\s*=\s*/, "=")));
+    if (line.trim()) words.push("--config", line.trim().replace(/\s*=\s*/, "="));
   }
   // Such a name would be taken for an option.
   if (name.startsWith("-")) words.push("--", name);
@@ -432,7 +435,7 @@ function syncTail() {
   tail.addEventListener("error", () => {
     if (tail?.readyState !== EventSource.CLOSED) return say("Connecting…");
     stop("the console rejected the request. Search shows why.");
-    load("/topics").then(({ response }) => hasSessionEnded(response) && location.reload(), () => {});
+    load(`${PREFIX}/topics`).then(({ response }) => hasSessionEnded(response) && location.reload(), () => {});
   });
 }
 
@@ -445,7 +448,7 @@ function toggleStar(button) {
   const kept = document.cookie.match(/(?:^|; )klamm-stars=([^;]*)/)?.[1] ?? "";
   const names = new Set(kept.split("/").filter(Boolean));
   if (!names.delete(name)) names.add(name);
-  document.cookie = `klamm-stars=${[...names].join("/")}; path=/; max-age=31536000; samesite=strict`;
+  document.cookie = `klamm-stars=${[...names].join("/")}; path=${PREFIX || "/"}; max-age=31536000; samesite=strict`;
   // Browsers ignore a cookie of more than 4 KB.
   if (document.cookie.includes(`klamm-stars=${[...names].join("/")}`)) button.setAttribute("aria-pressed", String(names.has(name)));
   else say("The browser cannot keep more stars.");
@@ -495,7 +498,7 @@ function onKey(event) {
   if (event.ctrlKey || event.metaKey || event.altKey || target.matches("input, select, textarea")) return;
   const wasGoing = isGoing;
   isGoing = false;
-  if (wasGoing && PLACES[event.key]) location.href = PLACES[event.key];
+  if (wasGoing && PLACES[event.key]) location.href = PREFIX + PLACES[event.key];
   else if (event.key === "g") isGoing = true;
   else if (event.key === "j") select(selectedRow() + 1);
   else if (event.key === "k") select(Math.max(selectedRow() - 1, 0));

@@ -3,4 +3,5 @@
 pub(crate) mod bearer;
 pub(crate) mod guard;
 pub(crate) mod login;
+pub(crate) mod proxy;
 pub(crate) mod sessions;

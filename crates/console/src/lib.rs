@@ -3,7 +3,7 @@
 //! **For:** looking at topics, messages, groups and brokers, and changing them, over the public Kafka protocol. It
 //! therefore shows an Apache Kafka cluster just as well.
 //!
-//! **Not for:** deciding anything: who may do what is up to the cluster. Without a login it serves this machine only.
+//! **Not for:** deciding anything: who may do what is up to the cluster. Without a login it listens on this machine only.
 //!
 //! **Called by:** the program `klamm`. **Calls:** `client`, `schema`, the HTTP client of `registry`, the audit log
 //! of `security`, and the REST API of Kafka Connect.
@@ -26,6 +26,7 @@ mod server;
 mod state;
 
 pub use auth::bearer::{SingleSignOn, SingleSignOnError};
+pub use auth::proxy::{PublicUrl, PublicUrlError};
 pub use html::label::{Colour, ParseColourError};
 pub use klamm_client::{ClientSecurity, NodeAddress, ParseAddressError};
 pub use klamm_registry::client::{RegistryAddress, RegistryAddressError};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{DefaultBodyLimit, RawQuery};
+use axum::extract::{DefaultBodyLimit, RawQuery, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
@@ -20,6 +20,7 @@ use tokio::time::sleep;
 
 use crate::app::{self, Connecting};
 use crate::auth::bearer::SingleSignOn;
+use crate::auth::proxy::{self, PublicUrl};
 use crate::auth::sessions::{Site, is_refused_login};
 use crate::auth::{guard, login};
 use crate::change;
@@ -48,6 +49,8 @@ pub struct ConsoleOptions {
     pub sample_interval: Option<Duration>,
     /// Where to listen; port 0 takes any free one.
     pub listen: SocketAddr,
+    /// The address in the browser, if a reverse proxy is in between.
+    pub public_url: Option<PublicUrl>,
     /// TLS and the login, if the cluster wants them.
     pub security: ClientSecurity,
     /// Whether people log in, each as a user of the cluster. `security` then has no login of its own.
@@ -79,6 +82,7 @@ impl ConsoleOptions {
             colour: None,
             sample_interval: Some(Self::SAMPLE_INTERVAL),
             listen,
+            public_url: None,
             security: ClientSecurity::default(),
             has_login: false,
             single_sign_on: None,
@@ -204,7 +208,7 @@ impl Console {
             single_sign_on: options.single_sign_on,
             history: history.clone(),
         };
-        let site = Site::new(connecting, has_login);
+        let site = Site::new(connecting, has_login, options.public_url);
         if let Some(interval) = options.sample_interval {
             start_sampling(&site, history.as_ref(), &loader, interval);
         }
@@ -265,7 +269,20 @@ async fn locate_registries(site: Site) {
     }
 }
 
+/// A router's own layers run after its routing, so an outer one removes the prefix.
 fn router(site: Site) -> Router {
+    async fn remove_prefix(State(site): State<Site>, request: Request) -> Request {
+        proxy::remove_prefix(site.prefix(), request)
+    }
+    if site.prefix().is_empty() {
+        return pages(site);
+    }
+    Router::new()
+        .fallback_service(pages(site.clone()))
+        .layer(middleware::map_request_with_state(site, remove_prefix))
+}
+
+fn pages(site: Site) -> Router {
     Router::new()
         .route("/", get(|| async { Redirect::to("/topics") }))
         .route("/topics", get(topics::list::show))

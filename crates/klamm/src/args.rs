@@ -164,6 +164,10 @@ pub(crate) struct ConsoleArgs {
     /// The address to listen on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080", value_parser = socket_address)]
     pub(crate) listen: SocketAddr,
+    /// The address in the browser behind a reverse proxy, such as `https://ops.example.com/kafka`. The console accepts
+    /// this host name and origin, and serves its pages under this path.
+    #[arg(long, value_name = "URL")]
+    pub(crate) public_url: Option<klamm_console::PublicUrl>,
     /// Listen on a non-loopback address without authentication: for a container whose port is published on
     /// 127.0.0.1 only. Everyone who can connect to the port can do everything.
     #[arg(long)]

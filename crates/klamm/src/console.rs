@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::thread;
 
 use klamm_console::{
-    Colour, Console, ConsoleError, ConsoleOptions, NodeAddress, RegistryAddress, SingleSignOn,
+    Colour, Console, ConsoleError, ConsoleOptions, NodeAddress, PublicUrl, RegistryAddress, SingleSignOn,
     SingleSignOnError,
 };
 use klamm_node::{CheckedSettings, Endpoint, NodeConfig, Sources, keys};
@@ -67,6 +67,7 @@ fn options_of_command(args: &ConsoleArgs) -> Result<ConsoleOptions, String> {
     Ok(ConsoleOptions {
         name: args.name.clone(),
         colour: args.colour,
+        public_url: args.public_url.clone(),
         single_sign_on,
         charts_config: args.charts_config.clone(),
         security,
@@ -94,7 +95,8 @@ pub(crate) fn options_of_dev(args: &DevArgs) -> Result<ConsoleOptions, String> {
         return Err(format!("{setting}: the console of klamm dev has no login; run klamm console instead"));
     }
     Ok(ConsoleOptions {
-        name: given("klamm.console.name").map(str::to_owned),
+        name: Some(given("klamm.console.name").unwrap_or("dev").to_owned()),
+        public_url: public_url_of(given("klamm.console.public.url"))?,
         colour: colour_of(given("klamm.console.colour"))?,
         connect: args.connect.address()?,
         audit_log: given("klamm.audit.log.file").map(Into::into),
@@ -104,6 +106,11 @@ pub(crate) fn options_of_dev(args: &DevArgs) -> Result<ConsoleOptions, String> {
 
 fn colour_of(setting: Option<&str>) -> Result<Option<Colour>, String> {
     setting.map(str::parse::<Colour>).transpose().map_err(|error| format!("klamm.console.colour: {error}"))
+}
+
+fn public_url_of(setting: Option<&str>) -> Result<Option<PublicUrl>, String> {
+    let url = setting.map(str::parse::<PublicUrl>).transpose();
+    url.map_err(|error| format!("klamm.console.public.url: {error}"))
 }
 
 /// Serves the console on a thread of its own as long as the process lives; gives its address.
@@ -212,6 +219,7 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
     Ok(Some(ConsoleOptions {
         name: given(keys::KLAMM_CONSOLE_NAME).or_else(|| config.cluster_id.clone()),
         colour: colour_of(given(keys::KLAMM_CONSOLE_COLOUR).as_deref())?,
+        public_url: public_url_of(given(keys::KLAMM_CONSOLE_PUBLIC_URL).as_deref())?,
         has_login,
         single_sign_on,
         charts_config,
@@ -262,4 +270,22 @@ fn bind(mut options: ConsoleOptions) -> Result<(Runtime, Console), ConsoleError>
         }
     });
     Ok((runtime, console))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::args::{Args, Command};
+
+    #[test]
+    fn a_dev_cluster_is_called_dev_unless_it_is_named() {
+        let name = |line: &str| match Args::parse_from(line.split(' ')).command {
+            Command::Dev(args) => options_of_dev(&args).unwrap().name,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(name("klamm dev").as_deref(), Some("dev"));
+        assert_eq!(name("klamm dev --set klamm.console.name=shop").as_deref(), Some("shop"));
+    }
 }

@@ -21,16 +21,14 @@ use super::forms::Session;
 /// With characters that a form has to encode.
 pub(crate) const PASSWORD: &str = "geheimß &1";
 
-#[tokio::test]
-async fn people_log_in_as_users_of_the_cluster() {
-    let address = format!("127.0.0.1:{}", ports::free(1).unwrap()[0]);
+/// One node that has a listener with logins at `address`, besides its open one.
+pub(crate) fn with_users(address: &str) -> ClusterSpec {
     let jaas = format!(
         "org.apache.kafka.common.security.plain.PlainLoginModule required user_anna=\"{PASSWORD}\" \
          user_ben=\"{PASSWORD}\";"
     );
-    let audit = tempfile::NamedTempFile::new().unwrap();
     let listeners = format!("PLAINTEXT://127.0.0.1:{{client}},SECURED://{address}");
-    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
+    ClusterSpec { nodes: 1, ..ClusterSpec::default() }
         .with("listeners", &format!("{listeners},CONTROLLER://127.0.0.1:{{controller}}"))
         .with("advertised.listeners", &listeners)
         .with(
@@ -39,6 +37,13 @@ async fn people_log_in_as_users_of_the_cluster() {
         )
         .with("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256")
         .with("listener.name.secured.plain.sasl.jaas.config", &jaas)
+}
+
+#[tokio::test]
+async fn people_log_in_as_users_of_the_cluster() {
+    let address = format!("127.0.0.1:{}", ports::free(1).unwrap()[0]);
+    let audit = tempfile::NamedTempFile::new().unwrap();
+    let spec = with_users(&address)
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with_registry()
         .with("klamm.audit.log.file", &audit.path().display().to_string())
@@ -56,6 +61,7 @@ async fn people_log_in_as_users_of_the_cluster() {
 
     assert!(!anna.head.contains("Secure"), "a browser would drop the cookie without TLS: {}", anna.head);
     the_cookie_is_secure_behind_tls(&console).await;
+    super::proxy::a_login_stays_under_the_prefix(&address).await;
 
     let anna = cookie(&anna);
     let form = console.get_as(&anna, "/new-topic").await;

@@ -16,6 +16,7 @@ mod messages;
 mod mirrors;
 mod outage;
 mod pages;
+mod proxy;
 mod queues;
 mod registry;
 mod round_trip;
@@ -79,15 +80,30 @@ async fn a_cluster_is_seen_and_changed_in_the_browser() {
 async fn a_node_serves_the_console_on_its_listener() {
     let port = ports::free(1).unwrap()[0];
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
-        .with("klamm.console.listener", &format!("localhost:{port}"));
+        .with("klamm.console.listener", &format!("localhost:{port}"))
+        .with("klamm.console.public.url", "https://ops.example/node")
+        .with("log.retention.ms", "-1")
+        .with("offsets.topic.num.partitions", "1");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
     let mut browser = Browser::at(([127, 0, 0, 1], port).into());
     browser.read_token().await;
     assert_eq!(browser.post("/new-topic", &[("name", "orders"), ("partitions", "2")]).await.status, 303);
     assert_eq!(cluster.admin().wait_for_leaders("orders").await.unwrap().partitions.len(), 2);
-    browser.see("/topics", "href=\"/topics/orders\"").await;
+    browser.see("/topics", "href=\"/node/topics/orders\"").await;
     others_change_nothing(&browser).await;
+    proxy::pages_are_served_under_a_prefix(&cluster).await;
+    records_deleted_unread_are_counted(&browser, &cluster.admin()).await;
+}
+
+/// The partition `orders-0` has two records.
+async fn records_deleted_unread_are_counted(browser: &Browser, admin: &Admin) {
+    let at = TopicPartition::parse_dir_name("orders-0").unwrap();
+    admin.alter_committed_offsets("stuck", &BTreeMap::from([(at.clone(), Offset(0))])).await.unwrap();
+    assert!(!browser.see("/group?id=stuck", ">2 records<").await.contains("deleted-unread"));
+    admin.delete_records(&at, None).await.unwrap();
+    let page = browser.see("/group?id=stuck", "Deleted before the group read them: 2 records").await;
+    assert!(page.contains(">2 deleted unread<") && page.contains(">0 records<"), "{page}");
 }
 
 /// From a cluster of one node without topics to the same.

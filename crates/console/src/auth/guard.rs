@@ -2,10 +2,12 @@
 //!
 //! The console acts with its owner's rights, and other pages in the same browser can send requests to it. A
 //! change must therefore come from one of our pages, as shown by its `Origin` and by a token that only our
-//! pages contain. If the console has no login, `Host` must also name this machine, since a foreign name may
-//! point here (DNS rebinding). With a login this is not needed, because the browser sends no session cookie
-//! to a foreign name. With single sign-on, the proxy adds the user's token to forged requests too, so the same
+//! pages contain. If the console has no login, `Host` must also name this machine or the public URL, since a
+//! foreign name may point here (DNS rebinding). With a login this is not needed, because the browser sends no session
+//! cookie to a foreign name. With single sign-on, the proxy adds the user's token to forged requests too, so the same
 //! checks apply.
+//!
+//! No `X-Forwarded-*` header is trusted: after a DNS rebinding, a page's script can set those.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
@@ -18,6 +20,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 
 use crate::app::App;
+use crate::auth::proxy::{self, PublicUrl, host_name};
 use crate::auth::sessions::Site;
 use crate::html::page::{Problem, Section};
 use crate::html::text::urlencoded;
@@ -45,6 +48,17 @@ pub(crate) const COOKIE: &str = "klamm-session";
 /// What is shown before a login.
 const PUBLIC: [&str; 4] = ["/login", "/console.css", "/console.js", "/icon.svg"];
 
+/// Browsers set this header on https and localhost, and no script can.
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+const UNCHANGED: &str = "Nothing was changed.";
+const FOR_FOREIGN_HOST: &str = "Open it as localhost or 127.0.0.1. Behind a reverse proxy, set `--public-url` (on a node, \
+    `klamm.console.public.url`) to the address in the browser, and pass on the Host header. In nginx: \
+    `proxy_set_header Host $http_host;`";
+const FOR_FOREIGN_ORIGIN: &str = "Nothing was changed. Behind a reverse proxy, set `--public-url` (on a node, \
+    `klamm.console.public.url`) to the address in the browser. If the console has a login, it is enough to pass on the \
+    Host header with its port. In nginx: `proxy_set_header Host $http_host;`";
+
 /// Admits requests from the console's own pages and from visitors with a session, and adds the headers.
 pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next) -> Response {
     let known = request.headers().get(header::IF_NONE_MATCH).cloned();
@@ -60,14 +74,16 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
             let logout_url = site.single_sign_on().and_then(|proxy| proxy.logout_url()).map(str::to_owned);
             Problem { logout_url, ..problem }.into_response()
         }
-        Err(Rejection::Foreign(problem)) => {
-            Problem::new(StatusCode::FORBIDDEN, problem, "Nothing was changed.").into_response()
+        Err(Rejection::Foreign { message, advice }) => {
+            Problem::new(StatusCode::FORBIDDEN, message, advice).into_response()
         }
     };
     if let Some(problem) = response.extensions_mut().remove::<Problem>() {
         response = problem.render(frame, is_read);
     }
-    if is_read && response.status() == StatusCode::OK && is_html(&response) {
+    let is_page = is_html(&response);
+    response = proxy::add_prefix(site.prefix(), response, is_page).await;
+    if is_read && response.status() == StatusCode::OK && is_page {
         response = tagged(response, known.as_ref()).await;
     }
     for (name, value) in HEADERS {
@@ -113,23 +129,25 @@ async fn explained(response: Response) -> Response {
 }
 
 /// Why a request is rejected.
+#[derive(Debug)]
 enum Rejection {
     NoLogin { to: String },
     NoToken(Problem),
-    Foreign(&'static str),
+    Foreign { message: String, advice: &'static str },
 }
 
 impl From<&'static str> for Rejection {
     fn from(problem: &'static str) -> Self {
-        Self::Foreign(problem)
+        Self::Foreign { message: problem.to_owned(), advice: UNCHANGED }
     }
 }
 
 async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> {
     let headers = request.headers();
-    let host = text(headers, &header::HOST).filter(|host| !site.is_open() || is_this_machine(host));
-    let host = host.ok_or("This address is not one of the console's: open it as localhost or 127.0.0.1.")?;
-    let host = host.to_owned();
+    let host = text(headers, &header::HOST).ok_or("This request has no Host header.")?.to_owned();
+    if site.is_open() {
+        check_host(&host, site.public_url())?;
+    }
     let visitor = match site.single_sign_on() {
         None => site.visitor(session_of(headers)),
         Some(_) if PUBLIC.contains(&request.uri().path()) => None,
@@ -153,13 +171,7 @@ async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> 
     if is_read {
         return Ok(request);
     }
-    let headers = request.headers();
-    let is_ours = text(headers, &header::ORIGIN).is_some_and(|origin| {
-        origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://")) == Some(&host)
-    });
-    if !is_ours {
-        return Err("This form was sent by another page.".into());
-    }
+    check_origin(request.headers(), &host, site.public_url())?;
     let (parts, body) = request.into_parts();
     let form = to_bytes(body, FORM_BYTES_MAX).await.map_err(|_| "This form is longer than 16 MiB.")?;
     if !token.begins(&form) {
@@ -170,6 +182,35 @@ async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> 
         );
     }
     Ok(Request::from_parts(parts, Body::from(form)))
+}
+
+/// A console without a login responds only to names that no foreign page can have.
+fn check_host(host: &str, public_url: Option<&PublicUrl>) -> Result<(), Rejection> {
+    if is_this_machine(host) || public_url.is_some_and(|url| url.has_host(host)) {
+        return Ok(());
+    }
+    let message = format!("This console has no login, so it does not respond to the host name {host}.");
+    Err(Rejection::Foreign { message, advice: FOR_FOREIGN_HOST })
+}
+
+/// Checks that the browser has sent a form from one of our pages.
+fn check_origin(headers: &HeaderMap, host: &str, public_url: Option<&PublicUrl>) -> Result<(), Rejection> {
+    let origin = text(headers, &header::ORIGIN).unwrap_or_default();
+    let sender = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
+    let fetch_site = text(headers, &FETCH_SITE);
+    if sender.is_none() || matches!(fetch_site, Some("cross-site" | "same-site")) {
+        return Err("This form was sent by another page.".into());
+    }
+    let is_through_proxy = match public_url {
+        Some(url) => url.origin() == origin,
+        // A foreign name that points to the proxy has no valid certificate, so its pages cannot send this header.
+        None => fetch_site == Some("same-origin"),
+    };
+    if sender == Some(host) || is_through_proxy {
+        return Ok(());
+    }
+    let message = format!("This form was sent from {origin}, but its Host header is {host}.");
+    Err(Rejection::Foreign { message, advice: FOR_FOREIGN_ORIGIN })
 }
 
 /// The session id from the browser's cookie.
@@ -191,10 +232,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 
 /// Whether `host`, as browsers send it, can only mean this machine.
 fn is_this_machine(host: &str) -> bool {
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,
-        _ => host,
-    };
+    let name = host_name(host);
     name.eq_ignore_ascii_case("localhost")
         || name == "[::1]"
         || name.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback())
@@ -215,7 +253,8 @@ async fn tagged(response: Response, known: Option<&HeaderValue>) -> Response {
     let Ok(tag) = HeaderValue::from_str(&format!("\"{:016x}\"", hasher.finish())) else {
         return Response::from_parts(parts, Body::from(bytes));
     };
-    if known == Some(&tag) {
+    // A proxy that compresses the page puts `W/` before the tag.
+    if known.is_some_and(|known| known.as_bytes().ends_with(tag.as_bytes())) {
         return StatusCode::NOT_MODIFIED.into_response();
     }
     parts.headers.insert(header::ETAG, tag);
@@ -225,6 +264,46 @@ async fn tagged(response: Response, known: Option<&HeaderValue>) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_public_url_adds_only_its_own_name() {
+        let url = "https://ops.example:8443/kafka".parse().ok();
+        for host in ["ops.example", "OPS.example:8443", "127.0.0.1:8080"] {
+            assert!(check_host(host, url.as_ref()).is_ok(), "{host}");
+        }
+        for host in ["other.example", "ops.example.other.example", "a.ops.example", ""] {
+            assert!(check_host(host, url.as_ref()).is_err(), "{host}");
+        }
+        assert!(check_host("ops.example", None).is_err());
+    }
+
+    #[test]
+    fn forms_pass_a_proxy_only_from_our_own_pages() {
+        const UPSTREAM: &str = "127.0.0.1:8080";
+        for (origin, fetch_site, host, public_url, passes) in [
+            ("https://ops.example", "same-origin", UPSTREAM, "", true),
+            ("https://ops.example:8443", "same-origin", "ops.example", "", true),
+            ("http://ops.example:81", "", "ops.example:81", "", true),
+            ("http://ops.example:81", "", "ops.example", "http://ops.example:81/kafka", true),
+            ("http://ops.example", "", UPSTREAM, "http://ops.example", true),
+            ("http://127.0.0.1:8080", "same-origin", UPSTREAM, "https://ops.example", true),
+            // A rebound name, and another service on the same host.
+            ("http://other.example", "", UPSTREAM, "", false),
+            ("http://ops.example:82", "", "ops.example", "", false),
+            ("http://ops.example:82", "", "ops.example", "http://ops.example:81", false),
+            ("https://ops.example", "same-site", "ops.example", "https://ops.example:8443", false),
+            ("http://ops.example", "", UPSTREAM, "https://ops.example", false),
+            ("https://other.example", "same-origin", UPSTREAM, "https://ops.example", false),
+            ("https://other.example", "cross-site", UPSTREAM, "", false),
+            ("null", "same-origin", UPSTREAM, "", false),
+        ] {
+            let given = [(header::ORIGIN, origin), (FETCH_SITE, fetch_site)];
+            let headers =
+                HeaderMap::from_iter(given.map(|(name, text)| (name, HeaderValue::from_static(text))));
+            let result = check_origin(&headers, host, public_url.parse().ok().as_ref());
+            assert_eq!(result.is_ok(), passes, "{origin} {fetch_site} {host} {public_url}");
+        }
+    }
 
     #[test]
     fn only_names_of_this_machine_pass() {

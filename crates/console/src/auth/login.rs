@@ -76,7 +76,7 @@ pub(crate) async fn enter(
             let has_tls =
                 headers.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
             let secure = if has_tls { "; Secure" } else { "" };
-            let cookie = format!("{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict{secure}");
+            let cookie = format!("{}{secure}", session_cookie(&site, &session));
             let mut response = Redirect::to(local(&form.to)).into_response();
             if let Ok(cookie) = HeaderValue::from_str(&cookie) {
                 response.headers_mut().insert(header::SET_COOKIE, cookie);
@@ -103,8 +103,14 @@ pub(crate) async fn leave(State(site): State<Site>, app: App, headers: HeaderMap
     }
     site.log_out(session_of(&headers));
     // Browsers drop the pages that they keep for the Back button when a cookie changes.
-    let cookie = format!("{COOKIE}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
+    let cookie = format!("{}; Max-Age=0", session_cookie(&site, ""));
     ([(header::SET_COOKIE, cookie)], Redirect::to("/login")).into_response()
+}
+
+/// The cookie is limited to the prefix, so that the consoles of several clusters can share a host.
+fn session_cookie(site: &Site, session: &str) -> String {
+    let path = if site.prefix().is_empty() { "/" } else { site.prefix() };
+    format!("{COOKIE}={session}; Path={path}; HttpOnly; SameSite=Strict")
 }
 
 /// A page of this console: an address of another site is not followed.

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::bearer::{Bearer, SingleSignOn};
+use super::proxy::PublicUrl;
 use crate::app::{self, App, Connecting};
 use crate::html::page::{Frame, Problem};
 use crate::html::text::now;
@@ -35,6 +36,7 @@ const SESSIONS_MAX: usize = 1_000;
 pub(crate) struct Site {
     connecting: Arc<Connecting>,
     access: Arc<Access>,
+    public_url: Option<Arc<PublicUrl>>,
     /// For the login form, which has no session yet.
     pub(crate) token: Token,
 }
@@ -74,13 +76,27 @@ impl Session {
 }
 
 impl Site {
-    pub(crate) fn new(connecting: Connecting, has_login: bool) -> Self {
+    pub(crate) fn new(connecting: Connecting, has_login: bool, public_url: Option<PublicUrl>) -> Self {
         let access = if has_login {
             Access::Login(Mutex::default())
         } else {
             Access::Open(App::new(&connecting, connecting.security.clone(), None))
         };
-        Self { connecting: Arc::new(connecting), access: Arc::new(access), token: Token::random() }
+        Self {
+            connecting: Arc::new(connecting),
+            access: Arc::new(access),
+            public_url: public_url.map(Arc::new),
+            token: Token::random(),
+        }
+    }
+
+    pub(crate) fn public_url(&self) -> Option<&PublicUrl> {
+        self.public_url.as_deref()
+    }
+
+    /// The path under which the browser finds the pages, without a final slash.
+    pub(crate) fn prefix(&self) -> &str {
+        self.public_url().map_or("", PublicUrl::prefix)
     }
 
     pub(crate) fn is_open(&self) -> bool {

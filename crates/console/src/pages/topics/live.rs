@@ -20,6 +20,7 @@ use klamm_types::{Offset, PartitionId, TopicPartition};
 use tokio::time::{Instant, sleep_until};
 
 use crate::app::App;
+use crate::auth::proxy::prefix_links;
 use crate::auth::sessions::{Site, is_refused_login};
 use crate::failure::Failure;
 use crate::html::text::counted;
@@ -65,6 +66,8 @@ struct Gap {
 struct Tail {
     app: App,
     topic: String,
+    /// The path prefix for the links in the rows.
+    prefix: String,
     /// The same search from old to new, for the links of gaps.
     query: String,
     /// How many columns the list has.
@@ -154,6 +157,7 @@ pub(crate) async fn stream(
         next_fetch_at: Instant::now(),
         reported: String::new(),
         topic: name,
+        prefix: site.prefix().to_owned(),
         app,
         consumer,
         partitions,
@@ -161,9 +165,9 @@ pub(crate) async fn stream(
     };
     let first = stream::iter(missing.into_iter().chain([tail.event(0, "")]));
     let events = following_events(tail, site);
-    Ok(Sse::new(first.chain(events).map(Ok::<_, Infallible>))
-        .keep_alive(KeepAlive::default())
-        .into_response())
+    let stream = Sse::new(first.chain(events).map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default());
+    // Without this header, nginx holds events back until its buffer is full.
+    Ok(([("x-accel-buffering", "no")], stream).into_response())
 }
 
 /// The events after the first. They end with the session.
@@ -217,7 +221,7 @@ impl Tail {
             older: older.unless_empty(),
         };
         let html = rows.render().map_err(|error| Failure::form("Live", error.to_string()))?;
-        Ok(self.event(left_out, &html))
+        Ok(self.event(left_out, &prefix_links(&self.prefix, &html)))
     }
 
     /// A line with the number of records that are left out, and then the rows. If no partition has moved, this is a

@@ -245,9 +245,9 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     },
     Campaign {
         name: "sign-on",
-        what: "people sign on to the console with oauth2-proxy and Keycloak, in a browser",
-        minutes: 3,
-        work: with_nodes(&["console"], &["people_sign_on_with"]),
+        what: "people use the console behind nginx, and sign on with oauth2-proxy and Keycloak, in a browser",
+        minutes: 4,
+        work: with_nodes(&["console"], &["people_sign_on_with", "people_use_the_console_behind_nginx"]),
     },
     Campaign {
         name: "mirror-from-kafka",
