@@ -28,7 +28,7 @@ use crate::metrics::CoordinatorMetrics;
 use crate::runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard};
 use crate::share::ShareStateClient;
 
-pub use lag::{GroupLag, GroupOverview};
+pub use lag::{PartitionLag, TopicLag};
 pub use read_pauses::ReadPauses;
 pub use share::{ShareOffset, ShareOffsets};
 pub use verifications::{VerificationGuard, Verifications};
@@ -222,7 +222,7 @@ impl Groups for GroupCoordinator {
     ) -> BoxFuture<'a, Result<ShareOffsets, CoordinatorError>> {
         Box::pin(async move {
             let mut offsets = self.stored_share_offsets(&group.into(), asked.as_ref()).await?;
-            self.add_share_lags(group, &mut offsets).await;
+            self.add_share_lags(&mut offsets).await;
             Ok(offsets)
         })
     }

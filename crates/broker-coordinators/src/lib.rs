@@ -27,8 +27,8 @@ mod transactions;
 pub use coordinators::{Coordinators, CoordinatorsConfig};
 pub use error::CoordinatorError;
 pub use groups::{
-    GroupCoordinator, GroupCoordinatorConfig, GroupLag, GroupOverview, Groups, ReadPauses, ShareOffset,
-    ShareOffsets, VerificationGuard, Verifications,
+    GroupCoordinator, GroupCoordinatorConfig, Groups, PartitionLag, ReadPauses, ShareOffset, ShareOffsets,
+    TopicLag, VerificationGuard, Verifications,
 };
 pub use internal_topic::InternalTopicConfig;
 pub use metrics::{CoordinatorCounts, CoordinatorMetrics};

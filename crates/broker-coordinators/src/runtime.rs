@@ -19,6 +19,7 @@
 mod active;
 mod host;
 mod outgoing;
+mod rebalance_log;
 mod replay;
 mod shard_task;
 

@@ -31,6 +31,7 @@ pub mod batch;
 mod cluster;
 mod connection;
 mod consumer;
+pub mod duration;
 mod error;
 mod group_consumer;
 pub mod loss;
@@ -80,6 +81,7 @@ pub use klamm_security::{
     ResourcePattern, ResourceType, Secret,
 };
 pub use klamm_types::{NodeAddress, ParseAddressError};
+pub use klamm_types::{Rebalance, RebalanceHistory};
 pub use offsets::{Isolation, OffsetSpec, PartitionOffset};
 pub use options::ClientOptions;
 pub use partitioner::partition_of_key;

@@ -16,7 +16,7 @@ mod syncs;
 
 use std::collections::BTreeSet;
 
-use klamm_types::{BrokerId, Timestamp};
+use klamm_types::{AlarmCode, BrokerId, Timestamp};
 
 pub use facts::{BrokerFacts, Facts, Missing};
 pub use remedy::{AWAIT_HEALTH, Remedy, Step};
@@ -24,6 +24,9 @@ pub use syncs::SyncBound;
 
 /// The page of the manual that has a section for each code.
 pub const MANUAL_PAGE: &str = "docs/operate/findings.md";
+
+/// The code for a partition without a commit, in a group that commits in others.
+pub const GROUP_UNCOMMITTED: &str = "group-uncommitted";
 
 /// How bad a finding is. The worst severity sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +85,12 @@ impl Finding {
         self
     }
 
+    /// Whether nothing is known to have failed, as with a quota that takes effect. It fails no command, and explains no
+    /// other symptom.
+    pub fn is_notice(&self) -> bool {
+        self.code == GROUP_UNCOMMITTED || AlarmCode::from_name(&self.code).is_some_and(AlarmCode::is_notice)
+    }
+
     /// The advice and the remedies as lines of text.
     pub fn advice_text(&self) -> String {
         let advice = Some(self.advice.clone()).filter(|advice| !advice.is_empty());
@@ -110,7 +119,7 @@ impl Facts {
         overdue::merge(&mut findings);
         findings
             .extend(causes::unseen(self, findings.iter().any(|finding| finding.code == causes::NO_QUORUM)));
-        findings.extend(mirrors::find(self, !findings.is_empty()));
+        findings.extend(mirrors::find(self, !findings.iter().all(Finding::is_notice)));
         findings
     }
 }

@@ -15,6 +15,7 @@
 //! | `offsets` | committed offsets: commit, fetch, deletion, expiry |
 //! | `fencing` | removes members whose positions belong to a deleted topic or its namesake |
 //! | `administration` | describes, lists and deletes groups |
+//! | `rebalances`, `summary` | why groups rebalance, and what the metrics need of them |
 //! | `record`, `ids` | the stored records, and the ids in them |
 //! | `codec` | their encoding |
 
@@ -31,12 +32,14 @@ mod fencing;
 mod ids;
 mod modern;
 mod offsets;
+mod rebalances;
 mod record;
 mod replay;
 mod request;
 mod shard;
 mod share;
 mod streams;
+mod summary;
 #[cfg(test)]
 mod test_shard;
 mod timer;
@@ -48,6 +51,7 @@ pub use consumer::{ConsumerGroup, TopicRegex};
 pub use error::ApiError;
 pub use ids::{GroupId, MemberId, PartitionsByTopic};
 pub use modern::{ConsumerGroupValue, ModernGroup, TargetEpochValue};
+pub use rebalances::Rebalances;
 pub use record::{
     ClassicGroupValue, ClassicMemberValue, ClassicProtocol, CommittedOffset, ConsumerMemberValue,
     CurrentAssignmentValue, GroupRecord, ResolvedRegexValue,
@@ -59,3 +63,4 @@ pub use share::{
     ShareRecord, ShareRequest, ShareResponse, ShareTopicsValue, StartOffsets, StateChange, StateOutcome,
 };
 pub use streams::{MISSING_INTERNAL_TOPICS, StreamsConfig, StreamsGroup, StreamsRecord, StreamsSettings};
+pub use summary::GroupSummary;

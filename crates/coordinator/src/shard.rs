@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use klamm_metadata::MetadataImage;
-use klamm_types::{Offset, ProducerId, Timestamp, TopicId, TopicName};
+use klamm_types::{Offset, ProducerId, Rebalance, Timestamp, TopicId, TopicName};
 
 /// Identifies a pending request. The runtime never reuses an id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -45,11 +45,13 @@ pub struct Effects<Record, Response> {
     pub producer: Option<(ProducerId, i16)>,
     /// Responses to send once all records appended so far, including these, are committed.
     pub responses: Vec<(RequestId, Response)>,
+    /// The rebalances to log, with their groups.
+    pub rebalances: Vec<(Arc<str>, Arc<Rebalance>)>,
 }
 
 impl<Record, Response> Default for Effects<Record, Response> {
     fn default() -> Self {
-        Self { records: Vec::new(), producer: None, responses: Vec::new() }
+        Self { records: Vec::new(), producer: None, responses: Vec::new(), rebalances: Vec::new() }
     }
 }
 

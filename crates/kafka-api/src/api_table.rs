@@ -93,6 +93,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         .with_data_plane(plane.clone())
         .with_backups(backups)
         .with_recovery(recovery)
+        .with_groups(groups.clone())
         .with_traffic(Traffic { plane: plane.clone(), produce_durations: table.produce_durations() })
         .with_share_partitions(data.share_partitions.clone());
     let of_transactions = TransactionDependencies {

@@ -66,7 +66,7 @@ pub use handlers::transactions::requests::ProducerIdSource;
 pub use klamm_protocol::ApiKey;
 pub use login::handshake::HandshakeError;
 pub use login::session::{ListenerSasl, ListenerSecurity, ListenerTls};
-pub use quotas::ThrottleTime;
+pub use quotas::{ThrottleTime, ThrottledClient, Throttling};
 pub use scheduling::accounts::{ClientName, Usage};
 pub use schema_validation::{RefusalReason, SchemaSource, SchemaValidation};
 pub use server::blocking::CLIENT_BLOCKING_THREADS_MAX;

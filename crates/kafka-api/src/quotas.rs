@@ -6,6 +6,7 @@
 pub(crate) mod request_quota;
 pub(crate) mod sensors;
 mod throttle_time;
+mod throttled;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,11 +20,13 @@ use parking_lot::Mutex;
 
 use self::request_quota::RequestQuota;
 use self::sensors::Sensors;
+use self::throttled::ThrottledClients;
 use crate::dispatch::context::RequestContext;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::ApiError;
 
 pub use throttle_time::ThrottleTime;
+pub use throttled::{ThrottledClient, Throttling};
 
 const CONNECTION_RATE: Key<i64> = keys::MAX_CONNECTION_CREATION_RATE;
 /// The longest delay of a new connection by the connection rate; beyond it, connections are closed. Clients
@@ -38,6 +41,7 @@ pub(crate) struct ClientQuotas {
     connections: Sensors<TokenBucket>,
     /// The value of [`CONNECTION_RATE`] that the node was started with.
     connection_rate: i64,
+    pub(crate) throttled: Arc<ThrottledClients>,
 }
 
 /// What happens to a new connection (KIP-612).
@@ -63,6 +67,7 @@ impl ClientQuotas {
             )),
             connections: Sensors::new(of_clients),
             connection_rate: cluster.settings.get(CONNECTION_RATE),
+            throttled: Arc::default(),
             cluster,
         }
     }
@@ -100,6 +105,8 @@ impl ClientQuotas {
             produced: produced.map(|quota| rate(QuotaKind::ProducerBytes, quota)),
             fetched: fetched.map(|quota| rate(QuotaKind::ConsumerBytes, quota)),
             mutations: mutations.map(|quota| self.mutations.get((quota.user, quota.client_id), quota.limit)),
+            client_id: context.client_id.clone(),
+            throttled: Arc::clone(&self.throttled),
             busy: Mutex::default(),
             throttle: Mutex::default(),
         }))
@@ -150,11 +157,11 @@ pub(crate) fn admit_mutation(
     match partitions() {
         0 => Ok(()),
         count if knows_error => sensor.try_take(count as f64).map_err(|wait| {
-            quota.throttle(wait);
+            quota.throttle(QuotaKind::ControllerMutations, wait);
             ApiError::plain(ErrorCode::ThrottlingQuotaExceeded)
         }),
         count => {
-            quota.throttle(sensor.take(count as f64));
+            quota.throttle(QuotaKind::ControllerMutations, sensor.take(count as f64));
             Ok(())
         }
     }

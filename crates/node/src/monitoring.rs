@@ -5,3 +5,4 @@ pub(crate) mod log_writer;
 pub(crate) mod metrics;
 pub(crate) mod overload;
 pub(crate) mod telemetry;
+pub(crate) mod throttling;

@@ -139,7 +139,7 @@ fn run_node(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> 
         fs: Arc::clone(&fs),
         telemetry,
         runtimes,
-        observed: Observed::new(Arc::clone(&links.health)),
+        observed: Observed::new(Arc::clone(&links)),
         links,
         tier,
         watched,
@@ -411,6 +411,7 @@ impl Node {
                 client_metrics: broker.client_metrics.clone(),
                 validation: broker.validation.clone(),
                 overload: broker.overload.clone(),
+                renewal: broker.renewal.clone(),
             });
             let health = Arc::clone(&self.links.health);
             broker.broker().add_alarm_source(move || health.alarm());

@@ -16,6 +16,8 @@ pub enum ResourcePermission {
     AlterCluster,
     /// `Describe` on the topic that the resource names.
     DescribeTopic,
+    /// `Describe` on the group that the resource names.
+    DescribeGroup,
     /// Nothing. The entries are named after topics, and the client gets those that it may describe.
     VisibleEntries,
     /// `DescribeTopic` if the resource has a name, and otherwise `VisibleEntries`.
@@ -104,4 +106,7 @@ private_resources! {
     TierRecovery = 125, CopyTopic, ClusterConfigs;
     /// Pairs for each key, which is a topic, on the broker's room for it in the trash. The name is ignored.
     TrashRoom = 126, VisibleKeys, ClusterConfigs;
+    /// The last rebalances of the named group, from its coordinator. Each entry has a `GroupRebalance` as protobuf in
+    /// base64, the newest first.
+    Rebalances = 127, DescribeGroup, ClusterConfigs;
 }

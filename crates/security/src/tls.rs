@@ -25,7 +25,7 @@ pub use reload::{ServerTls, StoreWatch};
 pub use settings::{ClientAuth, Store, TlsError, TlsSettings};
 pub use store::KeyMaterial;
 pub use trust::Usage;
-pub use wording::{describe, expiry_error, expiry_warning};
+pub use wording::{describe, expiry_error, expiry_time, expiry_warning};
 
 #[cfg(test)]
 #[path = "tls_test.rs"]

@@ -91,13 +91,19 @@ impl AlarmCode {
     pub fn is_newer_warning(self) -> bool {
         self.severity() == AlarmSeverity::Warning && self != Self::DefaultsDiffer
     }
+
+    /// Whether nothing has failed, and it may be what the operator intends. It is shown, but fails no command. The tools of 0.5.0 would fail,
+    /// so they must not see it.
+    pub fn is_notice(self) -> bool {
+        matches!(self, Self::ClientThrottled | Self::CertificateExpiring)
+    }
 }
 
 // A row has the name, the severity, the scope, the work that stalls, the metric and the page.
 alarm_codes! {
     /// A listener has never loaded the keys of its OAuth issuer.
     IssuerKeysMissing = "issuer-keys-missing", AtRisk, Broker, [], None, "operate/tls-and-logins";
-    /// The certificate of a listener has expired, or expires soon.
+    /// The certificate of a listener has expired.
     CertificateExpired = "certificate-expired", AtRisk, Broker, [], None, "operate/tls-and-logins";
     /// A controller that the settings name as a voter runs without a vote.
     VoterMissing = "voter-missing", AtRisk, Broker, [], None, "operate/changing-nodes";
@@ -180,4 +186,10 @@ alarm_codes! {
     MessageLimitTooHigh = "message-limit-too-high", Warning, Broker, [], None, "operate/overload";
     /// Clients ask more of this broker than it can serve.
     Overloaded = "overloaded", Warning, Broker, [], Some("klamm_overloaded"), "operate/overload";
+    /// The certificate of a listener expires soon.
+    CertificateExpiring = "certificate-expiring", Warning, Broker, [],
+        Some("klamm_certificate_expiry_timestamp_seconds"), "operate/tls-and-logins";
+    /// A quota keeps delaying a client.
+    ClientThrottled = "client-throttled", Warning, Broker, [],
+        Some("klamm_quota_throttle_seconds_total"), "operate/acls-and-quotas";
 }

@@ -36,6 +36,12 @@ impl Offset {
         self.0.checked_add(count).map(Self)
     }
 
+    /// How many records were deleted before a group at this offset read them. A single offset does not count: in a
+    /// transactional topic, that is the marker after the group's last record.
+    pub fn deleted_unread(self, log_start: Self) -> u64 {
+        Some(self.distance_to(log_start)).filter(|count| *count > 1 && self.0 >= 0).unwrap_or(0)
+    }
+
     /// The number of offsets in `self..end`; zero if `end` is not after `self`.
     pub fn distance_to(self, end: Self) -> u64 {
         if end.0 > self.0 { end.0.abs_diff(self.0) } else { 0 }

@@ -65,6 +65,61 @@ def a_member_that_is_behind_is_restarted(cluster: Cluster) -> None:
     finding.follow({"restart": lambda: (member.close(), cluster.spawn(MEMBER))}, when="one member")
 
 
+@scenario("group-overtaken", gate=True)
+def a_group_that_has_missed_records_goes_on_at_the_log_start(cluster: Cluster) -> None:
+    start(cluster)
+    member = hanging_member()
+    cluster.klamm("topic trim orders --before 6 --yes")
+    finding = cluster.expect("group-overtaken", "group/billing", saying="5 records were deleted")
+    assert 'klamm_group_topic_deleted_unread_records{group="billing",topic="orders"} 5' in cluster.metrics(1)
+    acts = {"stop": member.close, "start them": lambda: cluster.spawn(MEMBER)}
+    finding.follow(acts, loses=lambda record: record.offset < 6)
+
+
+def drop_out(group: str, topic: str) -> None:
+    """A member joins, and leaves once it has its partitions."""
+    member = Consumer({**BROKER, "group.id": group, "client.id": "flapping", "enable.auto.commit": False})
+    member.subscribe([topic])
+    wait_for("an assignment", lambda: (member.poll(0.1), member.assignment())[1])
+    member.close()
+
+
+@scenario("group-unstable")
+def a_client_that_keeps_dropping_out_is_named(cluster: Cluster) -> None:
+    start(cluster)
+    cluster.klamm("group reset-offsets billing --topic orders --to-earliest --execute")
+    for _ in range(3):
+        drop_out("billing", "orders")
+    cluster.spawn(MEMBER)
+    finding = cluster.expect("group-unstable", "group/billing", saying="client.id=flapping from 127.0.0.1")
+    assert 'klamm_group_client_rebalances{group="billing",client_id="flapping",host="127.0.0.1"} 3' in cluster.metrics(1)
+    assert len([line for line in cluster.nodes[1].log().splitlines() if "flapping" in line and "left" in line]) == 3
+    finding.follow({"fix the cause": lambda: None}, when="it crashes")
+
+
+@scenario("group-uncommitted")
+def a_partition_without_a_commit_is_not_called_fine(cluster: Cluster) -> None:
+    start(cluster, partitions=2)
+    member = hanging_member()
+    finding = cluster.expect("group-uncommitted", "group/billing", saying="has never committed an offset in it")
+    assert "nothing is wrong" not in cluster.klamm("why group/billing")
+    assert 'klamm_group_topic_uncommitted_records{group="billing",topic="orders"} 5' in cluster.metrics(1)
+    finding.follow({"restart": lambda: (member.close(), cluster.spawn(f"{MEMBER} --from beginning"))})
+
+
+@scenario("client-throttled")
+def a_throttled_client_is_named_but_fails_no_script(cluster: Cluster) -> None:
+    start(cluster)
+    cluster.klamm("quota set producer_byte_rate=20000 --client loader")
+    loader = Producer({**BROKER, "client.id": "loader", "batch.size": 10_000})
+    for _ in range(100):
+        loader.produce("orders", "x" * 9_000)
+    finding = cluster.expect("client-throttled", saying="client id loader of user ANONYMOUS by its producer_byte_rate")
+    assert "nothing is wrong" not in cluster.klamm("why")
+    assert 'throttle_seconds_total{user="ANONYMOUS",client_id="loader",quota="producer_byte_rate"}' in cluster.metrics(1)
+    finding.follow({"remove": lambda: cluster.klamm("quota unset producer_byte_rate --client loader")}, when="needs more")
+
+
 def keep_joining_streams_group(group: str, source: str) -> None:
     """Sends the first heartbeat of a Streams application again and again. Only Java has a client for that."""
 
@@ -179,7 +234,8 @@ def a_client_that_takes_a_whole_broker_gets_a_quota(cluster: Cluster) -> None:
     finding = cluster.expect("overloaded", saying="klamm quota set")
     cluster.write("orders")
     finding.follow(when="takes too much")
-    cluster.check()
+    cluster.expect("client-throttled")
+    cluster.write("orders")
     assert load.poll() is None
     load.kill()
 

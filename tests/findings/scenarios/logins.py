@@ -3,8 +3,9 @@
 import base64
 import json
 import subprocess
+import time
 
-from harness import Cluster, scenario
+from harness import Cluster, scenario, wait_for
 
 AUTHORITY = """[ca]
 default_ca = own
@@ -35,10 +36,11 @@ def assert_serves(cluster: Cluster, properties: str) -> None:
     assert "orders" in cluster.klamm("topic list --bootstrap-server 127.0.0.1:9094 --command-config client")
 
 
-@scenario("certificate-expired")
+@scenario("certificate-expired", "certificate-expiring")
 def an_expired_certificate_is_replaced(cluster: Cluster) -> None:
-    def issue(year: int) -> None:
-        dates = f"-startdate 20000101000000Z -enddate {year}0101000000Z"
+    def issue(first_hour: int, last_hour: int) -> None:
+        start, end = (time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + 3600 * at)) for at in (first_hour, last_hour))
+        dates = f"-startdate {start} -enddate {end}"
         cluster.shell(f"openssl ca -batch -notext -config authority -cert ca -keyfile key -in request {dates} -out issued")
         cluster.shell("cat key issued > node.pem")
 
@@ -46,9 +48,13 @@ def an_expired_certificate_is_replaced(cluster: Cluster) -> None:
     (cluster.path / "index").touch()
     cluster.shell("openssl req -x509 -newkey rsa:2048 -nodes -keyout key -subj /CN=authority -out ca")
     cluster.shell("openssl req -new -key key -subj /CN=node -addext subjectAltName=IP:127.0.0.1 -out request")
-    issue(2001)
+    issue(-48, -24)
     start_with_listener(cluster, "SSL", {"ssl.keystore.type": "PEM", "ssl.keystore.location": cluster.path / "node.pem"})
-    cluster.expect("certificate-expired").follow({"replace the file": lambda: issue(2200)})
+    cluster.expect("certificate-expired").follow({"replace the file": lambda: issue(0, 2)})
+    finding = cluster.expect("certificate-expiring", saying="listener SSL")
+    assert 'klamm_certificate_expiring{listener="SSL"} 1' in cluster.metrics(1)
+    finding.follow({"replace the file": lambda: issue(0, 2400)})
+    wait_for("the new date", lambda: 'klamm_certificate_expiring{listener="SSL"} 0' in cluster.metrics(1))
     assert_serves(cluster, "security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location=ca\n")
 
 

@@ -55,6 +55,11 @@ fn run_scenarios(test: &str, tier: &str) {
     let python = PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.1"]);
     let Some(python) = skip::unless(test, python) else { return };
     let mut runner = python.command();
+    if tier == "soak" {
+        let files = klamm_tests::tools::debian_files("prometheus", &["prometheus"]);
+        let Some(files) = skip::unless(test, files) else { return };
+        runner.env("KLAMM_PROMETHEUS", files.join("usr/bin/prometheus"));
+    }
     runner.arg(workspace().join("tests/findings/run.py")).arg(tier).env("KLAMM_BIN", binary().unwrap());
     assert!(runner.status().unwrap().success());
 }

@@ -1,177 +1,236 @@
-//! Measures the states and lags of the groups that a broker coordinates, for its metrics and for
-//! DescribeShareGroupOffsets.
+//! Measures the lags of the groups that a broker coordinates, for its metrics and for DescribeShareGroupOffsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
-use klamm_broker::replication::service::measure_lags;
-use klamm_coordinator::group::{Caller, GroupQuery, GroupResponse};
+use klamm_broker::replication::service::{MeasuredLag, measure_lags};
+use klamm_coordinator::group::{GroupId, GroupSummary};
+use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_pb::replication::v1 as pb;
-use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, Offset, PartitionId, TopicId, TopicName, TopicPartition};
+use klamm_types::{BrokerId, Offset, PartitionId, TopicId, TopicName};
+use tokio::time::Instant;
 
-use super::{GroupCoordinator, Groups as _, ShareOffsets};
+use super::{GroupCoordinator, ShareOffsets};
 
-/// How long another broker may take to respond. Its partitions are left out after that.
+/// How long another broker may take to respond. Its partitions are unmeasured after that.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many partitions are measured together. This bounds the memory, and the size of a message.
+const CHUNK_LEN: usize = 20_000;
+/// After this time, further chunks get their lag in records only.
+const AGES_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The groups of a broker at one moment.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct GroupOverview {
-    /// How many groups there are, by their state as ListGroups names it.
-    pub by_state: BTreeMap<String, usize>,
-    /// The lags of a limited number of partitions. Groups with members take precedence.
-    pub lags: Vec<GroupLag>,
+/// How far a group is behind in a topic in which it has an offset, or to which it subscribes.
+#[derive(Clone, Debug)]
+pub struct TopicLag {
+    pub group: GroupId,
+    pub topic: TopicName,
+    /// Those with an offset, and the others too if the group has members.
+    pub partitions: Vec<PartitionLag>,
+    topic_id: TopicId,
 }
 
-/// How far a group is behind in one partition.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct GroupLag {
-    pub group: String,
-    pub topic: String,
-    pub partition: i32,
-    /// The number of records between the group's committed offset and the partition's high watermark.
-    pub records: u64,
-    /// The age of the next unread batch; 0 if there is none, `None` if it is not known.
-    pub millis: Option<u64>,
+#[derive(Clone, Copy, Debug)]
+pub struct PartitionLag {
+    pub partition: PartitionId,
+    /// Without a committed offset, the lag counts from the log start.
+    pub committed: Option<Offset>,
+    /// `None` if no replica has responded.
+    pub measured: Option<MeasuredLag>,
 }
 
-/// An offset that a group has committed.
-struct Position {
-    group: String,
-    at: TopicPartition,
-    offset: Offset,
-}
+type Position = (TopicId, PartitionId, Offset);
 
 /// The replica whose high watermark a lag is measured against.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
-    /// This broker's replica if it has one, even though a follower may be behind. Otherwise the leader's.
-    AnyReplica,
+    /// This broker's replica if it is in sync, and otherwise the leader's.
+    InSyncReplica,
     Leader,
 }
 
-impl Position {
-    fn with_lag(&self, (records, millis): (u64, Option<u64>)) -> GroupLag {
-        let (topic, partition) = (self.at.topic.to_string(), self.at.partition.0);
-        GroupLag { group: self.group.clone(), topic, partition, records, millis }
+impl TopicLag {
+    /// `offsets` must be in order.
+    fn new(group: &GroupSummary, topic: &TopicImage, offsets: &[(PartitionId, Offset)]) -> Self {
+        let unmeasured = |partition, committed| PartitionLag { partition, committed, measured: None };
+        let mut partitions: Vec<_> =
+            offsets.iter().map(|(id, offset)| unmeasured(*id, Some(*offset))).collect();
+        partitions.retain(|one| topic.partition(one.partition).is_some());
+        if group.has_members && !group.is_share {
+            let lacks_offset = |id: &PartitionId| offsets.binary_search_by_key(id, |(id, _)| *id).is_err();
+            partitions.extend(
+                topic.partitions().map(|(id, _)| id).filter(lacks_offset).map(|id| unmeasured(id, None)),
+            );
+        }
+        Self { group: Arc::clone(&group.id), topic: topic.name.clone(), partitions, topic_id: topic.id }
+    }
+}
+
+#[derive(Default)]
+struct Chunk {
+    lags: Vec<TopicLag>,
+    /// The number of their partitions.
+    len: usize,
+}
+
+impl Chunk {
+    /// Takes the offsets out of `group`.
+    fn add(&mut self, image: &MetadataImage, group: &mut GroupSummary) {
+        for (name, offsets) in std::mem::take(&mut group.offsets) {
+            let Some(topic) = image.topics.topic_by_name(&name) else { continue };
+            let lag = TopicLag::new(group, topic, &offsets);
+            self.len += lag.partitions.len();
+            self.lags.push(lag);
+        }
     }
 }
 
 impl GroupCoordinator {
-    /// Counts the groups, and determines the lag in up to `lags_max` of their partitions. For a partition
-    /// without a replica on this broker, its leader is asked.
-    pub async fn overview(&self, lags_max: usize) -> GroupOverview {
-        // Groups of a partition that is loading are left out.
-        let all = GroupQuery::List { states: Vec::new(), types: Vec::new() };
-        let groups = self.list(all).await.unwrap_or_default();
-        let mut overview = GroupOverview::default();
-        for group in &groups {
-            *overview.by_state.entry(group.group_state.clone()).or_default() += 1;
-        }
-        let (empty, active): (Vec<_>, Vec<_>) =
-            groups.into_iter().partition(|group| group.group_state == "Empty");
-        let mut positions = Vec::new();
-        for group in active.into_iter().chain(empty) {
-            if positions.len() >= lags_max {
-                break;
+    /// Passes the lags of all groups to `on_lags`, some at a time, and returns the groups without their offsets. Those of
+    /// a partition that is loading are left out. This computes for long, so it belongs on a blocking thread.
+    pub async fn measure_groups(&self, mut on_lags: impl FnMut(&[TopicLag])) -> Vec<GroupSummary> {
+        let (image, started) = (self.replicas().image(), Instant::now());
+        let shards = self.runtime.committed_shards().await;
+        let mut share_groups = Vec::new();
+        let others = shards.iter().flat_map(|(_, shard)| shard.summaries(&image));
+        let (mut groups, mut chunk) = (Vec::new(), Chunk::default());
+        for mut group in others {
+            if group.is_share {
+                share_groups.push(group);
+                continue;
             }
-            if group.group_type == "share" {
-                let offsets = self.stored_share_offsets(&group.group_id.as_str().into(), None).await;
-                positions.extend(self.share_positions(&group.group_id, &offsets.unwrap_or_default()));
-            } else {
-                positions.extend(self.positions_of(group.group_id).await);
+            chunk.add(&image, &mut group);
+            groups.push(group);
+            if chunk.len >= CHUNK_LEN {
+                on_lags(&self.measure_chunk(std::mem::take(&mut chunk), started).await);
             }
         }
-        positions.truncate(lags_max);
-        overview.lags = self.lags_of(positions, Source::AnyReplica).await;
-        overview
+        join_all(share_groups.iter_mut().map(|group| self.add_share_offsets(&image, group))).await;
+        for mut group in share_groups {
+            chunk.add(&image, &mut group);
+            groups.push(group);
+        }
+        on_lags(&self.measure_chunk(chunk, started).await);
+        groups
+    }
+
+    async fn measure_chunk(&self, Chunk { mut lags, .. }: Chunk, started: Instant) -> Vec<TopicLag> {
+        let positions = lags.iter().flat_map(|lag| {
+            let position =
+                |one: &PartitionLag| (lag.topic_id, one.partition, one.committed.unwrap_or(Offset::ZERO));
+            lag.partitions.iter().map(position)
+        });
+        let skips_ages = started.elapsed() > AGES_TIME_MAX;
+        let measured = self.measure(positions.collect(), Source::InSyncReplica, skips_ages).await;
+        for (partition, measured) in lags.iter_mut().flat_map(|lag| &mut lag.partitions).zip(measured) {
+            partition.measured = measured;
+        }
+        lags
+    }
+
+    async fn add_share_offsets(&self, image: &MetadataImage, group: &mut GroupSummary) {
+        let stored = tokio::time::timeout(REMOTE_TIMEOUT, self.stored_share_offsets(&group.id, None)).await;
+        let positions = share_positions(&stored.ok().and_then(Result::ok).unwrap_or_default());
+        for of_topic in positions.chunk_by(|one, next| one.0 == next.0) {
+            let offsets = of_topic.iter().map(|(_, partition, offset)| (*partition, *offset)).collect();
+            group
+                .offsets
+                .extend(image.topics.topic(of_topic[0].0).map(|topic| (topic.name.clone(), offsets)));
+        }
     }
 
     /// Sets the lags in the offsets of a share group, except where the leader does not respond.
-    pub(super) async fn add_share_lags(&self, group: &str, offsets: &mut ShareOffsets) {
-        let image = self.replicas().image();
-        for lag in self.lags_of(self.share_positions(group, offsets), Source::Leader).await {
-            let topic = TopicName::new(&lag.topic).ok().and_then(|name| image.topics.topic_by_name(&name));
-            if let Some(offset) =
-                topic.and_then(|topic| offsets.get_mut(&(topic.id, PartitionId(lag.partition))))
-            {
-                offset.lag = Some(lag.records);
+    pub(super) async fn add_share_lags(&self, offsets: &mut ShareOffsets) {
+        let positions = share_positions(offsets);
+        let measured = self.measure(positions.clone(), Source::Leader, true).await;
+        for ((topic, partition, _), lag) in positions.into_iter().zip(measured) {
+            if let Some(offset) = offsets.get_mut(&(topic, partition)) {
+                offset.lag = lag.map(|lag| lag.records);
             }
         }
     }
 
-    fn share_positions(&self, group: &str, offsets: &ShareOffsets) -> Vec<Position> {
-        let image = self.replicas().image();
-        let positions = offsets.iter().filter_map(|((topic, partition), offset)| {
-            let at = TopicPartition::new(image.topics.topic(*topic)?.name.clone(), *partition);
-            Some(Position { group: group.to_owned(), at, offset: offset.progress? })
-        });
-        positions.collect()
-    }
-
-    async fn lags_of(&self, positions: Vec<Position>, source: Source) -> Vec<GroupLag> {
-        let image = self.replicas().image();
+    /// The lag of each position. Groups that have caught up share their positions, which are measured once.
+    async fn measure(
+        &self,
+        positions: Vec<Position>,
+        source: Source,
+        skips_ages: bool,
+    ) -> Vec<Option<MeasuredLag>> {
+        let (image, me) = (self.replicas().image(), self.replicas().node_id());
+        let mut indexes = HashMap::with_hasher(foldhash::fast::RandomState::default());
         let (mut local, mut replicas) = (Vec::new(), Vec::new());
-        let mut remote: BTreeMap<BrokerId, Vec<(TopicId, Position)>> = BTreeMap::new();
-        for position in positions {
-            let Some(topic) = image.topics.topic_by_name(&position.at.topic) else { continue };
-            let leader = topic.partition(position.at.partition).and_then(|found| found.leader);
-            if (source == Source::AnyReplica || leader == Some(self.replicas().node_id()))
-                && let Ok(replica) = self.replicas().partition(topic.id, position.at.partition)
+        let mut remote: BTreeMap<BrokerId, Vec<(usize, Position)>> = BTreeMap::new();
+        let mut assign = |index: usize, position @ (topic, partition, offset): Position| {
+            let Some(known) = image.topics.partition(topic, partition) else { return };
+            if (known.leader == Some(me) || (source == Source::InSyncReplica && known.isr.contains(&me)))
+                && let Ok(replica) = self.replicas().partition(topic, partition)
             {
-                replicas.push((replica, position.offset));
-                local.push(position);
-            } else if let Some(leader) = leader {
-                remote.entry(leader).or_default().push((topic.id, position));
+                local.push(index);
+                replicas.push((replica, offset));
+            } else if let Some(leader) = known.leader {
+                remote.entry(leader).or_default().push((index, position));
             }
+        };
+        let mut first = Vec::with_capacity(positions.len());
+        for (index, position) in positions.into_iter().enumerate() {
+            first.push(*indexes.entry(position).or_insert_with(|| {
+                assign(index, position);
+                index
+            }));
         }
-        let asked = join_all(remote.into_iter().map(|(leader, positions)| self.lags_at(leader, positions)));
-        let (measured, answers) = join(measure_lags(replicas), asked).await;
-        let local = local.iter().zip(measured).map(|(position, lag)| position.with_lag(lag));
-        local.chain(answers.into_iter().flatten().flatten()).collect()
+        let calls = remote.iter().flat_map(|(leader, positions)| {
+            positions.chunks(CHUNK_LEN).map(|positions| self.measure_at(*leader, positions, skips_ages))
+        });
+        let (measured, responses) =
+            join(measure_lags(replicas, skips_ages), join_all(Vec::from_iter(calls))).await;
+        let mut lags = vec![None; first.len()];
+        for (index, lag) in local.into_iter().zip(measured).chain(responses.into_iter().flatten().flatten()) {
+            lags[index] = Some(lag);
+        }
+        first.into_iter().map(|index| lags[index]).collect()
     }
 
-    async fn lags_at(&self, leader: BrokerId, positions: Vec<(TopicId, Position)>) -> Option<Vec<GroupLag>> {
+    async fn measure_at(
+        &self,
+        leader: BrokerId,
+        positions: &[(usize, Position)],
+        skips_ages: bool,
+    ) -> Option<Vec<(usize, MeasuredLag)>> {
         let address = self.peers.address(leader)?;
         let channel = self.peers.channels.channel(&address, TrafficClass::Control).ok()?;
-        let offset = |(topic, position): &(TopicId, Position)| pb::ConsumedOffset {
+        let offset = |(_, (topic, partition, offset)): &(usize, Position)| pb::ConsumedOffset {
             topic_id: Bytes::copy_from_slice(&topic.0),
-            partition: position.at.partition.0,
-            offset: position.offset.0,
+            partition: partition.0,
+            offset: offset.0,
         };
         let request = pb::MeasureLagsRequest {
             cluster_id: self.peers.identity.cluster_id().to_owned(),
             from_broker: self.peers.identity.node_id().0,
             offsets: positions.iter().map(offset).collect(),
+            skips_ages,
         };
         let (mut client, deadline) = (ReplicationClient::new(channel), Deadline::after(REMOTE_TIMEOUT));
-        let answer = deadline.run(client.measure_lags(deadline.request(request))).await;
-        let answer = answer.inspect_err(|error| tracing::debug!(%leader, %error, "cannot get lags")).ok()?;
-        let lags = answer.lags.iter().filter_map(|lag| {
-            let (_, position) = positions.get(usize::try_from(lag.index).ok()?)?;
-            Some(position.with_lag((lag.records, lag.millis)))
-        });
+        let response = deadline.run(client.measure_lags(deadline.request(request))).await;
+        let response =
+            response.inspect_err(|error| tracing::debug!(%leader, %error, "cannot get lags")).ok()?;
+        let lags = response.lags.into_iter().filter_map(
+            |pb::MeasuredLag { index, records, millis, deleted_records }| {
+                let (index, _) = positions.get(usize::try_from(index).ok()?)?;
+                Some((*index, MeasuredLag { records, deleted_records, millis }))
+            },
+        );
         Some(lags.collect())
     }
+}
 
-    async fn positions_of(&self, group: String) -> Vec<Position> {
-        let all = OffsetFetchRequestGroup { group_id: group.clone(), topics: None, ..Default::default() };
-        let fetched = self.query(&group, GroupQuery::FetchOffsets(Caller::default(), all)).await;
-        let Ok(GroupResponse::FetchOffsets(fetched)) = fetched else { return Vec::new() };
-        let mut positions = Vec::new();
-        for topic in fetched.topics {
-            let Ok(name) = TopicName::new(&topic.name) else { continue };
-            positions.extend(topic.partitions.iter().map(|partition| Position {
-                group: group.clone(),
-                at: TopicPartition::new(name.clone(), PartitionId(partition.partition_index)),
-                offset: Offset(partition.committed_offset),
-            }));
-        }
-        positions
-    }
+fn share_positions(offsets: &ShareOffsets) -> Vec<Position> {
+    let positions = offsets
+        .iter()
+        .filter_map(|((topic, partition), offset)| Some((*topic, *partition, offset.progress?)));
+    positions.collect()
 }

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::host::{Responder, ShardHost, TransactionEnd};
 use super::outgoing::{Atomicity, OutgoingBatches};
+use super::rebalance_log::RebalanceLog;
 use crate::error::CoordinatorError;
 
 /// How long to wait before running timers again whose records were rejected, in milliseconds.
@@ -73,6 +74,7 @@ pub(super) struct ActiveShard<S: Shard> {
     last_request: u64,
     /// Timers do not run before this time.
     next_tick_min: Timestamp,
+    rebalance_log: RebalanceLog,
 }
 
 impl<S: Shard> ActiveShard<S> {
@@ -91,6 +93,7 @@ impl<S: Shard> ActiveShard<S> {
             waiting: HashMap::default(),
             last_request: 0,
             next_tick_min: Timestamp(i64::MIN),
+            rebalance_log: RebalanceLog::default(),
         };
         this.step(None, Atomicity::Divisible, |state, context, effects| state.on_loaded(context, effects));
         this.flush();
@@ -218,7 +221,7 @@ impl<S: Shard> ActiveShard<S> {
         wall: Timestamp,
         effects: Effects<S::Record, S::Response>,
     ) {
-        let Effects { records, producer, responses } = effects;
+        let Effects { records, producer, responses, rebalances } = effects;
         let records: Vec<_> = records.iter().map(S::encode).collect();
         if producer.is_some() && !self.open.batches.is_empty() {
             let after = std::mem::replace(&mut self.state, before.clone());
@@ -239,6 +242,9 @@ impl<S: Shard> ActiveShard<S> {
             self.state = before;
             self.next_tick_min = self.tick_retry_time();
             return self.fail(request, CoordinatorError::Unstorable);
+        }
+        for (group, rebalance) in &rebalances {
+            self.rebalance_log.write(wall, group, rebalance);
         }
         self.open.before.get_or_insert(before);
         self.open.requests.extend(request);

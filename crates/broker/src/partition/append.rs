@@ -188,6 +188,7 @@ impl PartitionHandle {
         if let Some(info) = io.appended.filter(|info| !info.is_duplicate) {
             let records = info.first_offset.distance_to(info.last_offset) + 1;
             self.context.metrics.records_in.add(records);
+            self.traffic.records_in.add(records);
             if acks == Acks::Leader {
                 state.unreplicated_end = info.last_offset.next();
                 self.context.metrics.unreplicated_acks.add(1);

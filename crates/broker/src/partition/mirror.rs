@@ -122,6 +122,7 @@ impl PartitionHandle {
         if written.is_ok() {
             self.context.metrics.records_in.add(count);
             self.context.metrics.bytes_in.add(bytes);
+            self.traffic.records_in.add(count);
             self.traffic.bytes_in.add(bytes);
         }
         pending(state, written)

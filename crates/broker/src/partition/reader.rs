@@ -29,6 +29,7 @@ pub struct PartitionReader {
 /// What clients wrote to this replica and read from it since the start of the broker.
 #[derive(Debug, Default)]
 pub struct PartitionTraffic {
+    pub records_in: Counter,
     pub bytes_in: Counter,
     pub bytes_out: Counter,
 }

@@ -45,7 +45,7 @@ use crate::replication::handover::{Outgoing, drain};
 use crate::replication::memory::PeerMemory;
 use crate::storage::disks::Disk;
 
-pub use lags::measure_lags;
+pub use lags::{MeasuredLag, measure_lags};
 use session::FollowerSession;
 
 /// How many messages wait for the transport. Each has at most about 1 MiB, or `replica.fetch.max.bytes`.
@@ -377,9 +377,14 @@ impl Replication for ReplicaService {
                 replicas.push((replica, Offset(asked.offset)));
             }
         }
-        let lags = indexes.into_iter().zip(measure_lags(replicas).await);
-        let lags =
-            lags.map(|(index, (records, millis))| pb::MeasuredLag { index, records, millis }).collect();
+        let lags = indexes.into_iter().zip(measure_lags(replicas, request.skips_ages).await);
+        let lags = lags.map(|(index, MeasuredLag { records, deleted_records, millis })| pb::MeasuredLag {
+            index,
+            records,
+            millis,
+            deleted_records,
+        });
+        let lags = lags.collect();
         Ok(Response::new(pb::MeasureLagsResponse { lags }))
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use klamm_client::why::{Facts, Finding, MANUAL_PAGE, Remedy, Severity, Step, SyncBound};
 use klamm_client::{Admin, ClusterVersions, TopicView};
-use klamm_types::{AlarmCode, BrokerId, TopicName, TopicPartition};
+use klamm_types::{AlarmCode, BrokerId, RebalanceHistory, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::clock::{duration, now, shown};
@@ -22,10 +22,11 @@ use crate::session::{ConnectArgs, FormatArgs};
 
 /// The node versions are left out if they take longer than the findings.
 const VERSIONS_TIMEOUT: Duration = Duration::from_millis(1_800);
+const REBALANCES_SHOWN_MAX: usize = 10;
 
 /// What to explain.
 ///
-/// It only reads, and needs no quorum. Exit codes: 0 nothing is wrong; 1 there are findings; 3 no broker responds.
+/// It only reads, and needs no quorum. Exit codes: 0 no findings, or only notices; 1 findings; 3 no broker responds.
 #[derive(Debug, clap::Args)]
 pub struct WhyArgs {
     /// TOPIC, the partition TOPIC-N, group/NAME or node/ID; without it, the whole cluster. topic/NAME is never taken
@@ -147,6 +148,7 @@ async fn explain(admin: Admin, args: &WhyArgs, stdout: &mut impl Write) -> Resul
     let may_note =
         matches!(args.format.format(), Format::Table) && !matches!(args.subject, Some(Subject::Group(_)));
     let watching = may_note.then(|| tokio::spawn(watch));
+    let mut history = RebalanceHistory::default();
     let (name, findings) = match &args.subject {
         None => {
             ("the cluster".to_owned(), Facts::collect(&admin, topics.clone(), 0, now()).await?.findings())
@@ -174,18 +176,16 @@ async fn explain(admin: Admin, args: &WhyArgs, stdout: &mut impl Write) -> Resul
             return Err(Failure::Usage { message: format!("topic {name} does not exist"), hint });
         }
         Some(Subject::Group(name)) => {
-            (format!("group {}", printable(name)), Box::pin(group::findings(&admin, &topics, name)).await?)
+            let findings;
+            (findings, history) = Box::pin(group::findings(&admin, &topics, name)).await?;
+            (format!("group {}", printable(name)), findings)
         }
     };
     match args.format.format() {
         Format::Json => findings.iter().try_for_each(|finding| json::line(stdout, &row(finding)))?,
         Format::Table if findings.is_empty() => {
             writeln!(stdout, "nothing is wrong with {name}")?;
-            if args.subject.is_none() {
-                say(
-                    "if a consumer is stuck, run `klamm why group/NAME` or `klamm why TOPIC`, which also check its lag and open transactions",
-                );
-            }
+            say_unchecked(args.subject.as_ref());
             let mut bounds = match watching {
                 Some(watching) => watching.await.unwrap_or_default(),
                 None => Vec::new(),
@@ -195,7 +195,34 @@ async fn explain(admin: Admin, args: &WhyArgs, stdout: &mut impl Write) -> Resul
         }
         Format::Table => findings.iter().try_for_each(|finding| print(finding, stdout))?,
     }
-    Ok(if findings.is_empty() { Exit::Done } else { Exit::Failed })
+    if matches!(args.format.format(), Format::Table) {
+        print_rebalances(&history, stdout)?;
+    }
+    Ok(if findings.iter().all(Finding::is_notice) { Exit::Done } else { Exit::Failed })
+}
+
+/// Says what "nothing is wrong" does not cover.
+fn say_unchecked(subject: Option<&Subject>) {
+    match subject {
+        None | Some(Subject::Node(_)) => say(
+            "consumer lag, rebalances and open transactions were not checked; if a consumer is stuck, run \
+             `klamm why group/NAME` or `klamm why TOPIC`",
+        ),
+        Some(Subject::Topic(_) | Subject::PartitionOrTopic(..)) => {
+            say("its consumers were not checked; if one is behind, run `klamm why group/NAME`");
+        }
+        Some(Subject::Group(_)) => {}
+    }
+}
+
+fn print_rebalances(history: &RebalanceHistory, out: &mut impl Write) -> io::Result<()> {
+    if !history.recent.is_empty() {
+        writeln!(out, "recent rebalances:")?;
+    }
+    for one in history.recent.iter().take(REBALANCES_SHOWN_MAX) {
+        writeln!(out, "  {}  {}", shown(Some(one.at)), printable(&one.to_string()))?;
+    }
+    Ok(())
 }
 
 async fn of_node(admin: &Admin, topics: Vec<Arc<TopicView>>, id: BrokerId) -> Result<Vec<Finding>, Failure> {

@@ -27,6 +27,7 @@ mod dead_letters;
 mod description;
 mod lag;
 mod membership;
+mod rebalances;
 mod share;
 mod streams;
 

@@ -16,6 +16,11 @@ impl LogRange {
         committed.max(self.start).distance_to(self.end)
     }
 
+    /// The number of records that were deleted before a group with this commit read them.
+    pub fn deleted_unread(self, committed: Offset) -> u64 {
+        committed.deleted_unread(self.start)
+    }
+
     /// The nearest offset at which a consumer can continue.
     pub fn clamp(self, offset: Offset) -> Offset {
         offset.min(self.end).max(self.start)

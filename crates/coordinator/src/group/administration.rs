@@ -31,7 +31,7 @@ impl Membership {
         }
     }
 
-    fn state_name(&self) -> &'static str {
+    pub(super) fn state_name(&self) -> &'static str {
         match self {
             Self::Simple => State::Empty.name(),
             Self::Classic(group) => group.state().name(),

@@ -93,6 +93,7 @@ impl Shard for GroupShard {
             GroupQuery::DescribeStreams(group) => {
                 GroupResponse::DescribeStreams(Box::new(self.describe_streams_group(context, &group)))
             }
+            GroupQuery::Rebalances(group) => GroupResponse::Rebalances(self.rebalance_history(&group)),
             GroupQuery::HasMember(group, member) => {
                 GroupResponse::HasMember(self.has_member(&group, &member))
             }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klamm_metadata::{MetadataImage, PersistentMap, Undeletion};
-use klamm_types::{Timestamp, TopicId};
+use klamm_types::{RebalanceCause, Timestamp, TopicId};
 
 use super::GroupId;
 use super::consumer::ConsumerStep;
@@ -31,7 +31,9 @@ impl GroupShard {
         let mut rejoin = self.rejoins.get(id).cloned().unwrap_or_default();
         rejoin.topics.extend(topics);
         rejoin.member_count = rejoin.member_count.max(group.membership.member_count());
-        match &group.membership {
+        let membership = group.membership.clone();
+        self.note_rebalance(step, id, RebalanceCause::Undelete, None);
+        match membership {
             Membership::Classic(_) => self.fence_classic_members(step, id),
             Membership::Consumer(_) => ConsumerStep::new(self, step, id).fence_members(),
             Membership::Streams(_) => StreamsStep::new(self, step, id).fence_members(),

@@ -19,7 +19,7 @@ use klamm_protocol::messages::{
     consumer_group_describe_response, describe_groups_response, list_groups_response, offset_fetch_request,
     offset_fetch_response, streams_group_describe_response,
 };
-use klamm_types::{Timestamp, TopicId};
+use klamm_types::{RebalanceHistory, Timestamp, TopicId};
 
 use super::share::{ShareQuery, ShareRequest, ShareResponse};
 use super::{Caller, GroupId, MemberId};
@@ -56,6 +56,7 @@ pub enum GroupQuery {
     Share(GroupId, ShareQuery),
     /// One group of a StreamsGroupDescribe.
     DescribeStreams(GroupId),
+    Rebalances(GroupId),
     /// Whether a group that commits offsets has this member.
     HasMember(GroupId, MemberId),
     /// Whether the groups of this shard have rejoined since the topic was undeleted at this time.
@@ -86,6 +87,7 @@ pub enum GroupResponse {
     Describe(describe_groups_response::DescribedGroup),
     DescribeConsumer(consumer_group_describe_response::DescribedGroup),
     List(Vec<list_groups_response::ListedGroup>),
+    Rebalances(RebalanceHistory),
     HasMember(bool),
     HasRejoined(bool),
     Share(ShareResponse),

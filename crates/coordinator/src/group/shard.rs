@@ -9,6 +9,7 @@ use klamm_types::{Offset, TopicId};
 use super::classic::ClassicGroup;
 use super::consumer::{ConsumerGroup, TopicHashes};
 use super::offsets::{GroupOffsets, OpenTransactions, Sweeps};
+use super::rebalances::Rebalances;
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
 use super::timer::TimerKey;
@@ -50,6 +51,7 @@ pub struct GroupShard {
 pub struct Group {
     pub(super) membership: Membership,
     pub(super) offsets: GroupOffsets,
+    pub(super) rebalances: Option<Arc<Rebalances>>,
 }
 
 /// The group's protocol, with the members.

@@ -98,6 +98,7 @@ fn is_allowed<'a>(
         ResourcePermission::DescribeCluster => access.cluster(Operation::Describe),
         ResourcePermission::AlterCluster => access.cluster(Operation::Alter),
         ResourcePermission::DescribeTopic => access.topic(Operation::Describe, name),
+        ResourcePermission::DescribeGroup => access.group(Operation::Describe, name),
         ResourcePermission::VisibleEntries | ResourcePermission::VisibleKeys => {
             topic_of_trash(kind, name).is_none_or(|topic| access.topic(Operation::Describe, topic))
         }
@@ -133,6 +134,9 @@ fn code_of(kind: i8) -> i16 {
     match kind {
         TOPIC => TOPIC_DENIED,
         GROUP => GROUP_DENIED,
+        _ if permission(Operation::DescribeConfigs, kind) == ResourcePermission::DescribeGroup => {
+            GROUP_DENIED
+        }
         _ if is_of_topic(Operation::DescribeConfigs) || is_of_topic(Operation::AlterConfigs) => TOPIC_DENIED,
         _ => CLUSTER_DENIED,
     }
@@ -256,7 +260,10 @@ mod tests {
     fn the_private_types_keep_their_released_numbers_and_errors() {
         let all = |is_wanted: fn(i8) -> bool| Vec::from_iter((0..=i8::MAX).filter(|kind| is_wanted(*kind)));
         let private = all(|kind| PrivateResource::from_code(kind).is_some());
-        assert_eq!(private, [107, 108, 109, 110, 111, 112, 115, 117, 118, 119, 120, 121, 122, 123, 125, 126]);
+        assert_eq!(
+            private,
+            [107, 108, 109, 110, 111, 112, 115, 117, 118, 119, 120, 121, 122, 123, 125, 126, 127]
+        );
         assert_eq!(all(|kind| code_of(kind) == TOPIC_DENIED), [TOPIC, 110, 112, 115, 125]);
         assert_eq!(all(|kind| is_topic_list(kind, "")), [112, 115, 118, 119]);
     }

@@ -13,6 +13,7 @@ pub(crate) enum Quirk {
     RejoinsInBackground,
     ExpectsSameIdAfterRename,
     KeepsOneNamePerId,
+    FailsOnNotices,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +57,8 @@ impl Quirk {
             // If a rename by 0.5.0 has kept the id, it takes records fetched by that id for those of the old name, and
             // drops them or aborts. So it fetches by name while such a topic exists.
             Self::KeepsOneNamePerId => &[Librdkafka],
+            // `why` exits with 1 for any alarm, so it gets none that fails no command of this release.
+            Self::FailsOnNotices => &[OldKlamm],
         }
     }
 

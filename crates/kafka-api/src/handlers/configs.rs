@@ -11,6 +11,7 @@ pub(crate) mod log_levels;
 pub(crate) mod mirrors;
 pub(crate) mod node_versions;
 pub(crate) mod plan;
+mod rebalances;
 pub(crate) mod registry_facts;
 pub(crate) mod resource;
 pub(crate) mod share_records;

@@ -17,6 +17,7 @@ use crate::dispatch::context::ConnectionId;
 use crate::dispatch::key_of;
 use crate::dispatch::table::ApiTable;
 use crate::login::limits::LoginLimits;
+use crate::quotas::{ThrottledClient, Throttling};
 use crate::scheduling::accounts::{Accounts, ClientName, Usage};
 use crate::scheduling::codec_threads::CodecThreads;
 use crate::scheduling::logins::Logins;
@@ -218,6 +219,11 @@ impl SocketServer {
             used_peak: pools.iter().map(|pool| pool.used_peak()).sum(),
             limit: self.config.queued_request_bytes_max,
         }
+    }
+
+    /// The clients that quotas have delayed recently, the worst first.
+    pub fn throttled_clients(&self) -> Vec<(ThrottledClient, Throttling)> {
+        self.table.quotas.as_ref().map(|quotas| quotas.throttled.list()).unwrap_or_default()
     }
 
     pub fn wait_times(&self) -> WaitTimes {

@@ -27,10 +27,13 @@ const CONNECTION_MAX: Duration = Duration::from_secs(60);
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// How many partitions get series of their own, unless the request asks for another number.
+const PARTITIONS_DEFAULT: usize = 1_000;
+
 /// The data of a node that the admin listener serves.
 pub trait NodeView: Send + Sync + 'static {
-    /// All metrics in the text format of `OpenMetrics`.
-    fn metrics(&self) -> String;
+    /// All metrics in the text format of `OpenMetrics`, with details of up to `partitions_max` partitions.
+    fn metrics(&self, partitions_max: usize) -> String;
 
     /// The metrics that clients have pushed, in Prometheus' text format; `None` if the node collects none.
     fn client_metrics(&self) -> Option<String> {
@@ -136,9 +139,12 @@ async fn answer(request: &Request<Incoming>, view: Arc<dyn NodeView>) -> Respons
         let status = if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         response(status, TEXT, text)
     };
+    let Some(partitions_max) = partitions_max(request.uri().query()) else {
+        return response(StatusCode::BAD_REQUEST, TEXT, "partitions must be a number, or all\n".to_owned());
+    };
     match request.uri().path() {
         // Some metrics wait for tasks of the broker, so they are collected on a thread that may block.
-        "/metrics" => match tokio::task::spawn_blocking(move || view.metrics()).await {
+        "/metrics" => match tokio::task::spawn_blocking(move || view.metrics(partitions_max)).await {
             Ok(metrics) => response(StatusCode::OK, OPEN_METRICS, metrics),
             Err(_) => response(StatusCode::INTERNAL_SERVER_ERROR, TEXT, "the node is stopping\n".to_owned()),
         },
@@ -167,6 +173,15 @@ fn response(status: StatusCode, kind: HeaderValue, body: String) -> Response<Ful
     response
 }
 
+/// Returns `None` for an invalid value.
+fn partitions_max(query: Option<&str>) -> Option<usize> {
+    match query.unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("partitions=")) {
+        None => Some(PARTITIONS_DEFAULT),
+        Some("all") => Some(usize::MAX),
+        Some(number) => number.parse().ok(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -176,7 +191,7 @@ mod tests {
     struct Fixed;
 
     impl NodeView for Fixed {
-        fn metrics(&self) -> String {
+        fn metrics(&self, _partitions_max: usize) -> String {
             "klamm_up 1\n# EOF\n".to_owned()
         }
 
@@ -211,6 +226,7 @@ mod tests {
         let get = |path: &str| format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
         for (request, status, body) in [
             (get("/metrics"), "200", "klamm_up 1\n# EOF\n"),
+            (get("/metrics?partitions=many"), "400", "partitions must be a number, or all\n"),
             (get("/metrics/clients"), "404", NO_CLIENT_METRICS),
             (get("/livez"), "200", "alive\n"),
             (get("/readyz"), "503", "broker: Fenced\n"),

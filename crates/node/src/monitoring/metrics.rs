@@ -1,8 +1,11 @@
 //! The metrics of a node in Prometheus' text format.
 
+mod clients;
+mod controller;
 mod front;
 mod groups;
 mod host;
+mod lags;
 mod mirrors;
 mod overload;
 mod partitions;
@@ -22,7 +25,7 @@ use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::partition::ReplicaLag;
 use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
 use klamm_broker_coordinators::Coordinators;
-use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
+use klamm_controller::{ControllerMetrics, ControllerStatus};
 use klamm_kafka_api::{ClientMetrics, SchemaValidation, SocketServer};
 use klamm_metadata::{MetadataProvenance, SnapshotWriter};
 use klamm_registry::Monitor;
@@ -38,11 +41,14 @@ use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
 use self::host::StartTime;
+use self::partitions::TopicTotals;
 use self::samples::{Samples, as_gauge};
 pub use self::tool::ToolView;
+use self::transactions::HeldPartitions;
 use crate::monitoring::admin_http::NodeView;
 use crate::monitoring::overload::Overload;
-use crate::watchdog::health::Health;
+use crate::security::listener_security::Renewal;
+use crate::security::node_links::NodeLinks;
 
 /// The sources of a broker's metrics.
 #[derive(Clone)]
@@ -53,6 +59,7 @@ pub(crate) struct BrokerView {
     pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
     pub(crate) validation: Arc<SchemaValidation>,
     pub(crate) overload: Overload,
+    pub(crate) renewal: Arc<Renewal>,
 }
 
 /// The sources of a controller's metrics.
@@ -78,8 +85,8 @@ struct NodeState {
 #[derive(Clone)]
 pub(crate) struct Observed {
     parts: Arc<Mutex<NodeState>>,
-    registry: Arc<Registry>,
-    health: Arc<Health>,
+    history: Arc<History>,
+    links: Arc<NodeLinks>,
 }
 
 impl fmt::Debug for Observed {
@@ -90,16 +97,13 @@ impl fmt::Debug for Observed {
 
 impl Observed {
     /// A node that starts.
-    pub(crate) fn new(health: Arc<Health>) -> Self {
-        let parts = Arc::new(Mutex::new(NodeState::default()));
-        let mut registry = Registry::with_prefix("klamm");
-        let held = transactions::HeldPartitions::default();
-        registry.register_collector(Box::new(NodeCollector {
-            parts: parts.clone(),
+    pub(crate) fn new(links: Arc<NodeLinks>) -> Self {
+        let history = History {
             start: StartTime::now(),
-            held,
-        }));
-        Self { parts, registry: Arc::new(registry), health }
+            held: HeldPartitions::default(),
+            topics: TopicTotals::default(),
+        };
+        Self { parts: Arc::default(), history: Arc::new(history), links }
     }
 
     fn change(&self, change: impl FnOnce(&mut NodeState)) {
@@ -134,10 +138,12 @@ impl Observed {
 }
 
 impl NodeView for Observed {
-    fn metrics(&self) -> String {
+    fn metrics(&self, partitions_max: usize) -> String {
+        let mut registry = Registry::with_prefix("klamm");
+        registry.register_collector(Box::new(NodeCollector { node: self.clone(), partitions_max }));
         let mut text = String::new();
         // Writing to a string does not fail.
-        let _ = encode(&mut text, &self.registry);
+        let _ = encode(&mut text, &registry);
         text
     }
 
@@ -147,7 +153,7 @@ impl NodeView for Observed {
     }
 
     fn liveness(&self) -> (bool, String) {
-        if let Some(work) = self.health.stuck_work().filter(|_| self.health.is_dead()) {
+        if let Some(work) = self.links.health.stuck_work().filter(|_| self.links.health.is_dead()) {
             return (false, format!("stuck: {work}"));
         }
         let parts = self.parts.lock();
@@ -159,7 +165,7 @@ impl NodeView for Observed {
     }
 
     fn readiness(&self) -> (bool, String) {
-        if let Some(work) = self.health.stuck_work() {
+        if let Some(work) = self.links.health.stuck_work() {
             return (false, format!("stuck: {work}"));
         }
         let mut parts = self.parts.lock();
@@ -229,53 +235,86 @@ impl NodeView for Observed {
     }
 }
 
-/// Reads the counters of all parts on each request.
-struct NodeCollector {
-    parts: Arc<Mutex<NodeState>>,
+/// What one scrape needs of earlier ones.
+struct History {
     start: StartTime,
-    held: transactions::HeldPartitions,
+    held: HeldPartitions,
+    topics: TopicTotals,
 }
 
-impl fmt::Debug for NodeCollector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeCollector").finish_non_exhaustive()
-    }
+/// Reads the counters of all parts for one request.
+#[derive(Debug)]
+struct NodeCollector {
+    node: Observed,
+    /// How many partitions get series of their own.
+    partitions_max: usize,
 }
 
 impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let (broker, controller, schema_registry) = {
-            let parts = self.parts.lock();
+            let parts = self.node.parts.lock();
             (parts.broker.clone(), parts.controller.clone(), parts.schema_registry.clone())
         };
         let mut samples = Samples { encoder: &mut encoder };
-        host::write_process(self.start, &mut samples)?;
+        host::write_process(self.node.history.start, &mut samples)?;
+        let certificates = broker
+            .as_ref()
+            .map_or_else(|| self.node.links.certificates(), |view| view.renewal.certificates());
+        clients::write_certificates(&certificates, &mut samples)?;
         if let Some(ControllerView { status, metrics }) = controller {
             let status = status.borrow().clone();
-            of_controller(&status, &mut samples)?;
-            of_cluster(&metrics, &mut samples)?;
+            controller::of_controller(&status, &mut samples)?;
+            controller::of_cluster(&metrics, &mut samples)?;
         }
-        if let Some(BrokerView { broker, coordinators, socket_server, validation, overload, .. }) = broker {
-            of_broker(&broker, &mut samples)?;
-            samples.alarms(&broker)?;
-            of_followers(&broker, &mut samples)?;
-            host::write_disks(&broker, &mut samples)?;
-            host::write_demotions(&broker, &mut samples)?;
-            host::write_moves(&broker, &mut samples)?;
-            host::write_flushes(&broker, &mut samples)?;
-            partitions::write_partitions(&broker, &mut samples)?;
-            registry::write_refusals(&broker, &validation, &mut samples)?;
-            mirrors::write_mirrors(&broker, &mut samples)?;
-            tier::write_tier(&broker, &mut samples)?;
-            groups::write_groups(&coordinators.groups, &mut samples)?;
-            share_partitions::write_share_partitions(&coordinators.share_partitions, &mut samples)?;
-            let coordinator = &coordinators.transactions.coordinator;
-            transactions::write_transactions(&broker, coordinator, &self.held, &mut samples)?;
-            share_state::write_share_state(&coordinators, &mut samples)?;
-            front::write_socket_server(&socket_server, &mut samples)?;
-            overload::write_overload(&socket_server, &overload, &mut samples)?;
+        if let Some(view) = &broker {
+            self.write_broker(view, &mut samples)?;
         }
         schema_registry.map_or(Ok(()), |monitor| registry::write_samples(monitor.samples(), &mut samples))
+    }
+}
+
+impl NodeCollector {
+    fn write_broker(&self, view: &BrokerView, samples: &mut Samples<'_, '_>) -> fmt::Result {
+        let BrokerView { broker, coordinators, socket_server, validation, overload, .. } = view;
+        let (history, max) = (&self.node.history, self.partitions_max);
+        of_broker(broker, samples)?;
+        samples.alarms(broker)?;
+        of_followers(broker, samples)?;
+        host::write_disks(broker, samples)?;
+        host::write_demotions(broker, samples)?;
+        host::write_moves(broker, samples)?;
+        host::write_flushes(broker, samples)?;
+        registry::write_refusals(broker, validation, samples)?;
+        mirrors::write_mirrors(broker, samples)?;
+        tier::write_tier(broker, samples)?;
+        transactions::write_transactions(
+            broker,
+            &coordinators.transactions.coordinator,
+            &history.held,
+            samples,
+        )?;
+        share_state::write_share_state(coordinators, samples)?;
+        front::write_socket_server(socket_server, samples)?;
+        overload::write_overload(socket_server, overload, samples)?;
+        let mut lags = lags::Lags::new(max);
+        groups::write_groups(&coordinators.groups, broker.clock().wall(), &mut lags, samples)?;
+        lags::write_lags(&lags, samples)?;
+        let omitted = [
+            ("partitions", partitions::write_partitions(broker, &history.topics, max, samples)?),
+            ("group_partitions", lags.omitted),
+            (
+                "share_partitions",
+                share_partitions::write_share_partitions(&coordinators.share_partitions, max, samples)?,
+            ),
+            ("throttled_clients", clients::write_throttling(socket_server, samples)?),
+        ];
+        let omitted = omitted.into_iter().map(|(kind, count)| ([("kind", kind)], as_gauge(count)));
+        samples.gauges(
+            "metrics_omitted",
+            "Entries that have no series of their own, because of a limit",
+            omitted,
+        )
     }
 }
 
@@ -354,67 +393,6 @@ impl Samples<'_, '_> {
         }
         Ok(())
     }
-}
-
-fn of_controller(status: &ControllerStatus, samples: &mut Samples<'_, '_>) -> fmt::Result {
-    let leader = status.leader.as_ref().map_or(-1, |leader| i64::from(leader.node_id.0));
-    let term = i64::try_from(status.term).unwrap_or(i64::MAX);
-    let leads = i64::from(status.role == QuorumRole::Leader);
-    samples.gauge(
-        "controller_active",
-        "1 on the active controller, 0 elsewhere",
-        i64::from(status.is_active),
-    )?;
-    samples.gauge("controller_leads_quorum", "1 on the leader of the metadata quorum", leads)?;
-    samples.gauge(
-        "controller_quorum_leader",
-        "The node that leads the metadata quorum, -1 if none does",
-        leader,
-    )?;
-    samples.gauge("controller_quorum_term", "The term of the metadata quorum", term)?;
-    let committed = status.committed_end_offset.0;
-    samples.gauge("controller_committed_end_offset", "Exclusive end of the committed metadata", committed)
-}
-
-/// The metrics of the cluster, which every controller has.
-fn of_cluster(metrics: &ControllerMetrics, samples: &mut Samples<'_, '_>) -> fmt::Result {
-    let gauges = metrics.gauges();
-    for (name, help, value) in [
-        ("controller_topics", "Topics", gauges.topics),
-        ("controller_partitions", "Partitions of all topics", gauges.partitions),
-        ("controller_offline_partitions", "Partitions without a leader", gauges.offline_partitions),
-        (
-            "controller_offline_replicas",
-            "Replicas that their brokers cannot serve, as log directories have failed",
-            gauges.offline_replicas,
-        ),
-        (
-            "controller_partitions_not_led_by_preferred",
-            "Partitions whose leader is not the preferred replica",
-            gauges.not_led_by_preferred,
-        ),
-        ("controller_active_brokers", "Brokers that are not fenced", gauges.active_brokers),
-        ("controller_fenced_brokers", "Brokers that are registered and fenced", gauges.fenced_brokers),
-    ] {
-        samples.gauge(name, help, as_gauge(value))?;
-    }
-    let elections = metrics.elections();
-    for (name, help, value) in [
-        ("controller_leader_elections", "Elections of partition leaders", elections.all),
-        (
-            "controller_eligible_leader_elections",
-            "Elections of a replica that was out of sync but eligible",
-            elections.from_eligible,
-        ),
-        (
-            "controller_unclean_leader_elections",
-            "Elections of a replica that may lack committed records",
-            elections.unclean,
-        ),
-    ] {
-        samples.counter(name, help, value)?;
-    }
-    Ok(())
 }
 
 /// A follower that has not been caught up for longer than this gets its own gauges.

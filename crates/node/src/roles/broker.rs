@@ -24,6 +24,7 @@ use tokio_util::sync::DropGuard;
 use crate::error::NodeError;
 use crate::monitoring::overload::Overload;
 use crate::monitoring::telemetry::Telemetry;
+use crate::monitoring::throttling;
 use crate::registry::BrokerSchemas;
 use crate::roles::address_limits::LimitUpdater;
 use crate::roles::client_listeners::{BoundSockets, ReservedSockets, ServedListeners};
@@ -88,7 +89,7 @@ pub(crate) struct BrokerRole {
     /// Ends the task of `limits` when it is dropped.
     limits_task: Option<DropGuard>,
     security: BTreeMap<String, ListenerSecurity>,
-    renewal: Arc<Renewal>,
+    pub(crate) renewal: Arc<Renewal>,
     first_users: Vec<FirstUser>,
     registration_timeout: Option<Duration>,
     known_controllers: KnownControllers,
@@ -153,6 +154,7 @@ impl BrokerRole {
             client_metrics: client_metrics.clone(),
             validation: validation.clone(),
         })?;
+        broker.add_alarm_source(throttling::source(&socket_server));
         let first_users =
             FirstUser::read(config).map_err(|problem| NodeError::unfit("klamm.bootstrap.scram", problem))?;
         Ok(Self {
@@ -346,7 +348,7 @@ fn add_alarm_sources(
 ) -> Overload {
     let dead_letters = coordinators.dead_letters.clone();
     broker.add_alarm_source(move || dead_letters.alarms());
-    broker.add_alarm_source(move || renewal.expiry_alarm());
+    broker.add_alarm_source(move || renewal.expiry_alarms());
     broker.add_alarm_source(move || schemas.alarm());
     let overload = Overload::default();
     let source = overload.clone();

@@ -183,6 +183,11 @@ impl NodeLinks {
         self.stores.values().for_each(Stores::keep_fresh);
     }
 
+    /// The certificates of the links, with the names of their listeners.
+    pub(crate) fn certificates(&self) -> Vec<(String, rustls::pki_types::CertificateDer<'static>)> {
+        self.stores.iter().map(|(listener, stores)| (listener.clone(), stores.certificate())).collect()
+    }
+
     /// The stores of a listener, if links use them.
     pub(crate) fn stores(&self, listener: &str) -> Option<&Stores> {
         self.stores.get(listener).map(Arc::as_ref)

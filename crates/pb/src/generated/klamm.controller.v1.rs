@@ -1030,6 +1030,24 @@ pub struct FeatureOutcome {
     #[prost(message, optional, tag = "2")]
     pub refusal: ::core::option::Option<RequestError>,
 }
+/// What has started or prolonged a rebalance, as a group's coordinator describes it to `klamm why` and the console.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupRebalance {
+    #[prost(int64, tag = "1")]
+    pub timestamp_ms: i64,
+    /// Such as `session-timeout`.
+    #[prost(string, tag = "2")]
+    pub cause: ::prost::alloc::string::String,
+    /// Empty if no member has caused it.
+    #[prost(string, tag = "3")]
+    pub member_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub client_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "6")]
+    pub reason: ::core::option::Option<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnregisterBroker {
     #[prost(int32, tag = "1")]

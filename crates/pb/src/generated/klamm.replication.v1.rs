@@ -305,6 +305,9 @@ pub struct MeasureLagsRequest {
     pub from_broker: i32,
     #[prost(message, repeated, tag = "3")]
     pub offsets: ::prost::alloc::vec::Vec<ConsumedOffset>,
+    /// The caller has no time left for reading the ages of records.
+    #[prost(bool, tag = "4")]
+    pub skips_ages: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConsumedOffset {
@@ -331,6 +334,9 @@ pub struct MeasuredLag {
     /// The age of the next unread batch, if it is known.
     #[prost(uint64, optional, tag = "3")]
     pub millis: ::core::option::Option<u64>,
+    /// Records between the offset and the log start.
+    #[prost(uint64, tag = "4")]
+    pub deleted_records: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListLeaderEpochsRequest {

@@ -13,6 +13,10 @@ use super::trust::parse;
 /// A certificate expires soon in the last tenth of its lifetime, and at most this many seconds before its
 /// end. Tools that renew short-lived certificates do so earlier.
 const EXPIRY_NOTICE_MAX: i64 = 14 * 24 * 3_600;
+/// A person needs this long to react.
+const EXPIRY_NOTICE_MIN: i64 = 3 * 3_600;
+/// Only a tool renews a certificate that lives no longer.
+const AUTOMATED_LIFETIME_MAX: i64 = 90 * 60;
 /// A server chooses the names in its certificate, so a message has only the first ones.
 const NAMES_SHOWN_MAX: usize = 10;
 
@@ -112,7 +116,10 @@ pub fn expiry_warning(certificate: &CertificateDer<'_>, now: UnixTime) -> Option
     let certificate = parse(certificate).ok()?;
     let validity = certificate.validity();
     let end = validity.not_after.timestamp();
-    let notice = ((end - validity.not_before.timestamp()) / 10).min(EXPIRY_NOTICE_MAX);
+    let notice = match end - validity.not_before.timestamp() {
+        lifetime @ ..=AUTOMATED_LIFETIME_MAX => lifetime / 10,
+        lifetime => (lifetime / 10).clamp(EXPIRY_NOTICE_MIN, EXPIRY_NOTICE_MAX),
+    };
     let verb = match end - i64::try_from(now.as_secs()).ok()? {
         ..0 => "expired",
         left if left < notice => "expires",
@@ -122,9 +129,14 @@ pub fn expiry_warning(certificate: &CertificateDer<'_>, now: UnixTime) -> Option
     Some(format!("the certificate {subject:?} {verb} on {}", validity.not_after))
 }
 
-/// The same sentence, but only once the certificate has expired.
+/// When a certificate expires, in seconds since 1970.
+pub fn expiry_time(certificate: &CertificateDer<'_>) -> Option<i64> {
+    Some(parse(certificate).ok()?.validity().not_after.timestamp())
+}
+
+/// The same sentence as [`expiry_warning`], but only once the certificate has expired.
 pub fn expiry_error(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<String> {
-    let end = parse(certificate).ok()?.validity().not_after.timestamp();
+    let end = expiry_time(certificate)?;
     expiry_warning(certificate, now).filter(|_| i64::try_from(now.as_secs()).is_ok_and(|now| now > end))
 }
 

@@ -1,5 +1,6 @@
 //! Measures how far the committed offsets of groups are behind the replicas of this broker.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use klamm_log::{FetchIsolation, Log};
@@ -10,25 +11,43 @@ use crate::clock::Clock;
 use crate::partition::PartitionHandle;
 
 /// How long logs may be read for one call. The remaining partitions have a lag in records only.
-const READ_TIME_MAX: Duration = Duration::from_millis(500);
+const READ_TIME_MAX: Duration = Duration::from_millis(400);
 /// How many markers and empty batches are skipped in the search for the next unread record.
 const SKIPPED_BATCHES_MAX: usize = 100;
 
-/// The lag of each offset in its replica, in records and in milliseconds.
-pub async fn measure_lags(offsets: Vec<(PartitionHandle, Offset)>) -> Vec<(u64, Option<u64>)> {
+/// How far an offset is behind the high watermark.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MeasuredLag {
+    /// Without the deleted ones, which are not left to read.
+    pub records: u64,
+    pub deleted_records: u64,
+    /// The age of the next unread batch; 0 if there is none, `None` if it is not known.
+    pub millis: Option<u64>,
+}
+
+/// The lag of each offset in its replica. The ages of the largest lags are read first.
+pub async fn measure_lags(offsets: Vec<(PartitionHandle, Offset)>, skips_ages: bool) -> Vec<MeasuredLag> {
     let clock = Clock::start();
-    let deadline = clock.after(READ_TIME_MAX);
-    let measure = move |(replica, offset): (PartitionHandle, Offset)| {
-        let bounds = replica.bounds();
-        // Deleted records are not left to read.
-        let next = offset.max(bounds.log_start_offset).min(bounds.high_watermark);
-        match next.distance_to(bounds.high_watermark) {
-            0 => (0, Some(0)),
-            records if clock.now() < deadline => (records, age_ms(replica.log(), next, clock.wall())),
-            records => (records, None),
+    let deadline = clock.after(if skips_ages { Duration::ZERO } else { READ_TIME_MAX });
+    let measure = move || {
+        let (mut lags, mut behind) = (Vec::with_capacity(offsets.len()), Vec::new());
+        for (index, (replica, offset)) in offsets.iter().enumerate() {
+            let bounds = replica.bounds();
+            let next = (*offset).max(bounds.log_start_offset);
+            let records = next.distance_to(bounds.high_watermark);
+            let deleted_records = offset.deleted_unread(bounds.log_start_offset);
+            lags.push(MeasuredLag { records, deleted_records, millis: (records == 0).then_some(0) });
+            // The oldest local record stands in for older ones, so that the object store is not read.
+            let next = next.max(replica.log().local_start_offset());
+            behind.extend((next < bounds.high_watermark).then_some((Reverse(records), index, next)));
         }
+        behind.sort_unstable();
+        for (_, index, next) in behind.into_iter().take_while(|_| clock.now() < deadline) {
+            lags[index].millis = age_ms(offsets[index].0.log(), next, clock.wall());
+        }
+        lags
     };
-    tokio::task::spawn_blocking(move || offsets.into_iter().map(measure).collect()).await.unwrap_or_default()
+    tokio::task::spawn_blocking(measure).await.unwrap_or_default()
 }
 
 /// The age of the first batch with records from `next` on. Its header is enough, so nothing is decompressed.

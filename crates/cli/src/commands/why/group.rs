@@ -1,5 +1,7 @@
 //! `klamm why group/NAME`.
 
+mod progress;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use klamm_client::{
     Admin, ClientError, DeadLetterProblem, GroupDescription, GroupMember, PartitionLag, ShareGroup, TopicView,
 };
 use klamm_protocol::ErrorCode;
-use klamm_types::{AlarmCode, Timestamp};
+use klamm_types::{AlarmCode, RebalanceHistory, Timestamp};
 use tokio::time::{sleep, timeout};
 
 use super::{concerning, topic};
@@ -40,7 +42,7 @@ pub(super) async fn findings(
     admin: &Admin,
     topics: &[Arc<TopicView>],
     name: &str,
-) -> Result<Vec<Finding>, Failure> {
+) -> Result<(Vec<Finding>, RebalanceHistory), Failure> {
     let apart = Admin::new(admin.cluster().apart());
     let (group, lags) = match timeout(PATIENCE, look(&apart, name)).await {
         Ok(Ok(seen)) => seen,
@@ -54,7 +56,7 @@ pub(super) async fn findings(
                 .map_or_else(|| format!("no response within {PATIENCE:?}"), |error| error.to_string());
             let mut findings = concerning(admin, topics, Some(name), |_, _| true).await?;
             findings.push(Finding::unseen("the group", reason));
-            return Ok(findings);
+            return Ok((findings, RebalanceHistory::default()));
         }
     };
     let read: BTreeSet<_> =
@@ -65,24 +67,28 @@ pub(super) async fn findings(
     unread.sort_by_key(|lag| (lag.next_unread.is_none(), lag.next_unread));
     let transactions =
         join_all(unread.iter().take(LOOKED_AT_MAX).map(|lag| topic::transaction(admin, &lag.partition)));
-    let (findings, transactions, rebalance, dead_letters) = tokio::join!(
+    let (findings, transactions, rebalance, dead_letters, history) = tokio::join!(
         concerning(admin, topics, Some(name), is_used),
         transactions,
         lasting_rebalance(&apart, &group),
-        Box::pin(unusable_dead_letter_topic(&apart, &group))
+        Box::pin(unusable_dead_letter_topic(&apart, &group)),
+        Box::pin(progress::history(&apart, name))
     );
     let mut findings = findings?;
+    progress::keep_own_throttling(&mut findings, &group);
+    findings.extend(progress::storm(&group, &history, now()));
     findings.extend(rebalance.or_else(|| not_ready(&group)));
     findings.extend(transactions.into_iter().flatten().next());
-    if findings.is_empty() {
+    if findings.iter().all(Finding::is_notice) {
         findings.extend(unknown_lag(&lags));
-        findings.extend(behind(&group, &unread, now()).or_else(|| without_commits(&group, &lags)));
+        findings.extend(behind(&group, &unread, now()).or_else(|| progress::without_commits(&group, &lags)));
     }
+    findings.extend(progress::deleted_unread(&group, &lags));
     // The alarm of a broker names the same cause.
     if findings.iter().all(|finding| finding.code != AlarmCode::DeadLettersFailing.name()) {
         findings.extend(dead_letters);
     }
-    Ok(findings)
+    Ok((findings, history))
 }
 
 /// Checks the dead-letter topic of a share group. A broker raises an alarm about it only once the group has
@@ -259,17 +265,4 @@ fn behind(group: &GroupDescription, unread: &[&PartitionLag], now: Timestamp) ->
 fn unknown_lag(lags: &[PartitionLag]) -> Option<Finding> {
     let lag = lags.iter().find(|lag| lag.log_end.is_none())?;
     Some(Finding::unseen("the lag of the group", format!("no leader of {} has responded", lag.partition)))
-}
-
-/// Reports a group that has never committed an offset although its partitions have records. Its progress is
-/// unknown: a consumer that hangs on its first record looks like one that keeps its offsets elsewhere.
-fn without_commits(group: &GroupDescription, lags: &[PartitionLag]) -> Option<Finding> {
-    let has_records = lags.iter().any(|lag| lag.log_end > lag.log_start);
-    (has_records && lags.iter().all(|lag| lag.committed.is_none())).then(|| {
-        let finding = about(group, "unseen", "the progress of the group could not be seen".to_owned());
-        let evidence = vec!["its partitions have records, and it has never committed an offset".to_owned()];
-        let act = "let its consumers commit, and restart one that hangs on its first record; a group that keeps its \
-                   offsets elsewhere needs nothing";
-        Finding { evidence, ..finding.remedy(Remedy::new().act(act)) }
-    })
 }

@@ -52,7 +52,7 @@ pub(super) async fn of_topic(
 /// Adds `transaction` to `findings`. If it only says that the transactions could not be seen, it is left out
 /// when there are other findings, which explain that.
 fn with_transaction(mut findings: Vec<Finding>, transaction: Option<Finding>) -> Vec<Finding> {
-    let is_explained = !findings.is_empty();
+    let is_explained = !findings.iter().all(Finding::is_notice);
     if transaction.as_ref().is_some_and(|finding| finding.code != "unseen") {
         // A deletion or an upload that waits for a transaction only refers to this command.
         let waiting = [AlarmCode::DeletionOverdue.name(), AlarmCode::UploadsLate.name()];

@@ -63,7 +63,10 @@ async fn offsets(
             ),
             or_hyphen(lag.committed.as_ref().map(|committed| committed.offset)),
             or_hyphen(lag.log_end),
-            or_hyphen(lag.records()),
+            // Unlike our own lag, Kafka's counts deleted records, and can be negative.
+            or_hyphen(
+                lag.log_end.zip(lag.committed.as_ref()).map(|(end, at)| end.0.saturating_sub(at.offset.0)),
+            ),
             or_hyphen(owner.map(|owner| &owner.member)),
             or_hyphen(owner.map(|owner| &owner.host)),
             or_hyphen(owner.map(|owner| &owner.client_id)),

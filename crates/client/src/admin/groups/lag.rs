@@ -40,6 +40,12 @@ impl PartitionLag {
         Some(committed.lag(log.lag(committed.offset)))
     }
 
+    /// The number of records that were deleted before the group read them.
+    pub fn deleted_unread(&self) -> u64 {
+        let known = self.committed.as_ref().zip(self.log_start);
+        known.map_or(0, |(committed, start)| committed.offset.deleted_unread(start))
+    }
+
     /// The age of the next unread record in milliseconds; 0 if there is none.
     pub fn millis(&self, now: Timestamp) -> Option<u64> {
         match self.records()? {

@@ -42,7 +42,7 @@ pub(super) fn remedies(code: AlarmCode, alarms: &[(BrokerId, &BrokerAlarm)]) -> 
                 .act("if these records may go, run it without --dry-run")
                 .costing("it loses the records that this value does not keep"),
         ],
-        AlarmCode::CertificateExpired => by_hand(
+        AlarmCode::CertificateExpired | AlarmCode::CertificateExpiring => by_hand(
             "replace the file in the listener's ssl.keystore.location with a valid certificate for the same subject and \
              host names; the node reads it without a restart",
         ),
@@ -60,6 +60,12 @@ pub(super) fn remedies(code: AlarmCode, alarms: &[(BrokerId, &BrokerAlarm)]) -> 
         AlarmCode::DeadLettersFailing => for_dead_letters(first),
         AlarmCode::MessageLimitTooHigh => for_message_limits(alarms),
         AlarmCode::Overloaded => for_overload(command),
+        AlarmCode::ClientThrottled => vec![
+            Remedy::when("the quota is meant to slow this client down").act("leave it"),
+            Remedy::when("the client needs more")
+                .run("klamm quota list")
+                .act("raise or remove the quota in that list that applies to the client"),
+        ],
         _ => Vec::new(),
     }
 }

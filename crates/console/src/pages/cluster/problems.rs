@@ -80,7 +80,8 @@ pub(super) fn list(
         for &broker in offline.iter().filter(|broker| !absent.contains(broker)) {
             others.push(of_offline(broker, &of_partitions(topics, reassignments, |one| lacks(one, broker))));
         }
-        let faulty = BTreeSet::from_iter(findings.iter().flat_map(|finding| &finding.nodes).chain(offline));
+        let faults = findings.iter().filter(|finding| !finding.is_notice());
+        let faulty = BTreeSet::from_iter(faults.flat_map(|finding| &finding.nodes).chain(offline));
         let explains_leaderless = has("partition-offline");
         let is_explained = |one: &Partition<'_>| {
             (explains_leaderless && one.state == PartitionState::Offline)

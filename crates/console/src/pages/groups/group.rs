@@ -205,7 +205,12 @@ impl Rebalances {
         match loaded {
             Ok(Some(history)) => Self {
                 storm: history.storm(now),
-                rows: history.recent.iter().map(|one| (time_element(one.at), one.to_string())).collect(),
+                rows: history
+                    .recent
+                    .iter()
+                    .take(20)
+                    .map(|one| (time_element(one.at), one.to_string()))
+                    .collect(),
                 error: None,
             },
             Ok(None) => Self::default(),

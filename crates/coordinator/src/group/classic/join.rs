@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use klamm_types::RebalanceCause;
 
 use super::group::{ClassicGroup, State};
 use super::members::{DeferredRequest, Member, Protocols};
@@ -50,6 +51,7 @@ struct Joiner {
     session_timeout_ms: i32,
     protocol_type: Arc<str>,
     protocols: Protocols,
+    reason: Option<String>,
 }
 
 impl Joiner {
@@ -64,6 +66,7 @@ impl Joiner {
         let has_rebalance_timeout = request.rebalance_timeout_ms >= 0;
         Self {
             request: DeferredRequest { id, version: caller.version },
+            reason: request.reason,
             member: request.member_id.into(),
             instance: request.group_instance_id.map(Arc::from),
             client_id: caller.client_id.as_str().into(),
@@ -194,7 +197,9 @@ impl ClassicStep<'_, '_> {
     fn join(&mut self, joiner: Joiner) -> Result<(), ErrorCode> {
         if !self.group().has_room_for(&joiner, self.shard.config.classic_size_max) {
             let known = self.group().member_of(&joiner).map(|(id, _)| Arc::clone(id));
-            let lost_member = self.remove_member(&known.unwrap_or(joiner.member), ErrorCode::UnknownMemberId);
+            let member = known.unwrap_or(joiner.member);
+            self.blame(&member, RebalanceCause::GroupFull, None);
+            let lost_member = self.remove_member(&member, ErrorCode::UnknownMemberId);
             self.go_on(lost_member);
             return Err(ErrorCode::GroupMaxSizeReached);
         }
@@ -257,6 +262,7 @@ impl ClassicStep<'_, '_> {
                 member.session_timeout_ms = joiner.session_timeout_ms;
                 member.protocols = joiner.protocols;
             });
+            self.blame(&id, RebalanceCause::Rejoined, joiner.reason.as_deref());
             self.rebalance();
         }
         Ok(())
@@ -273,6 +279,7 @@ impl ClassicStep<'_, '_> {
         if let State::PreparingRebalance { initial_delay: Some(delay) } = &mut group.state {
             delay.has_grown = true;
         }
+        self.blame(&id, RebalanceCause::Joined, None);
         self.set_timer(ClassicTimer::Session(id), NEW_MEMBER_TIMEOUT_MS);
         self.rebalance();
     }
@@ -304,6 +311,7 @@ impl ClassicStep<'_, '_> {
         }
         let has_assignment = group.state == State::Stable;
         if !has_assignment || !is_alike || group.members.choose_protocol() != protocol {
+            self.blame(&new_id, RebalanceCause::Joined, None);
             return self.rebalance();
         }
         self.store();

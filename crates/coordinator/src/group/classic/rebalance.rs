@@ -5,6 +5,7 @@ use std::sync::Arc;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::join_group_response::JoinGroupResponseMember;
 use klamm_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
+use klamm_types::RebalanceCause;
 
 use super::group::{ClassicGroup, FENCED_PROTOCOL, InitialDelay, State};
 use super::members::{DeferredRequest, Member};
@@ -41,6 +42,7 @@ impl GroupShard {
     pub(in crate::group) fn rebalance_stable_group(&mut self, step: &mut Step<'_>, id: &str) {
         if let Some(mut group) = self.classic_step(step, id).filter(|one| one.group().state == State::Stable)
         {
+            group.shard.note_rebalance(group.step, &group.id, RebalanceCause::Undelete, None);
             group.rebalance();
         }
     }
@@ -117,6 +119,7 @@ impl ClassicStep<'_, '_> {
     fn complete_join(&mut self) {
         self.cancel_timer(ClassicTimer::Join);
         for absent in self.group().members.ids(|member| member.join.is_none() && member.instance.is_none()) {
+            self.blame(&absent, RebalanceCause::RebalanceTimeout, None);
             self.remove_member(&absent, ErrorCode::UnknownMemberId);
         }
         let group = self.group();
@@ -167,6 +170,7 @@ impl ClassicStep<'_, '_> {
             return;
         }
         for member in silent {
+            self.blame(&member, RebalanceCause::RebalanceTimeout, None);
             self.remove_member(&member, ErrorCode::UnknownMemberId);
         }
         self.rebalance();

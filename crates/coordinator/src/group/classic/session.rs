@@ -6,6 +6,7 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::leave_group_request::MemberIdentity;
 use klamm_protocol::messages::leave_group_response::MemberResponse;
 use klamm_protocol::messages::{HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, LeaveGroupResponse};
+use klamm_types::RebalanceCause;
 
 use super::group::State;
 use super::step::ClassicStep;
@@ -112,6 +113,7 @@ impl ClassicStep<'_, '_> {
         {
             return;
         }
+        self.blame(id, RebalanceCause::SessionTimeout, None);
         let lost_member = self.remove_member(id, ErrorCode::UnknownMemberId);
         self.go_on(lost_member);
     }
@@ -130,6 +132,7 @@ impl ClassicStep<'_, '_> {
             let found = self.find_leaving(identity);
             errors.push(found.as_ref().err().copied().unwrap_or_default());
             if let Ok(id) = found {
+                self.blame(&id, RebalanceCause::Left, identity.reason.as_deref());
                 lost_member |= self.remove_member(&id, ErrorCode::UnknownMemberId);
             }
         }

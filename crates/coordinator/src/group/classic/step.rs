@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use klamm_types::RebalanceCause;
+
 use super::group::ClassicGroup;
 use crate::group::shard::{GroupShard, Membership, Step};
 use crate::group::timer::{ClassicTimer, TimerKey};
@@ -56,6 +58,7 @@ impl GroupShard {
         // Rebalance if there is no leader, since only the leader detects topic changes.
         let has_leader = live.leader.as_deref().is_some_and(|leader| live.members.get(leader).is_some());
         if live.members.len() > size_max || !live.members.is_empty() && !has_leader {
+            group.shard.note_rebalance(group.step, id, RebalanceCause::NewCoordinator, None);
             group.rebalance();
         }
     }
@@ -71,6 +74,11 @@ impl ClassicStep<'_, '_> {
             Some(Membership::Classic(group)) => group,
             _ => panic!("the group stays classic during its step"),
         }
+    }
+
+    /// Notes that `member` causes a rebalance.
+    pub(super) fn blame(&mut self, member: &str, cause: RebalanceCause, reason: Option<&str>) {
+        self.shard.note_rebalance(self.step, &self.id, cause, Some((member, reason)));
     }
 
     pub(super) fn set_timer(&mut self, timer: ClassicTimer, after_ms: i32) {

@@ -16,6 +16,7 @@ use crate::group::{GroupConfig, GroupRequest, GroupResponse};
 mod faults;
 mod first_steps;
 mod offsets;
+mod rebalances;
 mod static_members;
 mod table;
 

@@ -70,6 +70,12 @@ impl ConsumerGroup {
         }
     }
 
+    /// The subscribed topics, also those that expressions have matched. A name may repeat.
+    pub(in crate::group) fn topic_names(&self) -> impl Iterator<Item = &str> {
+        let by_regex = self.regexes.values().flat_map(|resolved| &resolved.topics).map(String::as_str);
+        self.subscriptions.topics().chain(by_regex)
+    }
+
     pub(in crate::group) fn subscribes_to(&self, topic: &TopicName) -> bool {
         let name = topic.as_str();
         let by_regex = |resolved: &Arc<ResolvedRegexValue>| {

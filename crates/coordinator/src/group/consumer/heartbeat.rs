@@ -7,7 +7,7 @@ use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use klamm_types::{PartitionId, Timestamp, TopicId};
+use klamm_types::{PartitionId, RebalanceCause, Timestamp, TopicId};
 
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned};
@@ -158,7 +158,9 @@ impl ConsumerStep<'_, '_> {
             |group: &ConsumerGroup| group.subscriptions.preferred_assignor(offered).map(str::to_owned);
         let assignor_changed = !group.is_empty() && self.group().and_then(assignor) != assignor(&group);
         let changed = topics_changed || regex_changed && (resolved || had_regex) || assignor_changed;
-        self.update_group(changed, Some(caller));
+        if self.update_group(changed, Some(caller)) {
+            self.note_epoch((changed || old.is_none()).then_some(&*entry.member), old.is_none());
+        }
         topics_changed || regex_changed
     }
 
@@ -205,6 +207,7 @@ impl ConsumerStep<'_, '_> {
                 self.write_assignment(&member, assignment);
             }
         } else {
+            self.blame(&member, RebalanceCause::Left);
             self.remove_members(&BTreeSet::from([member]));
         }
         Ok(ConsumerGroupHeartbeatResponse {

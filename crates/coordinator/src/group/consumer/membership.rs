@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_types::Timestamp;
+use klamm_types::{RebalanceCause, Timestamp};
 
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned, Reconciliation};
@@ -42,11 +42,15 @@ impl ConsumerStep<'_, '_> {
     ///
     /// As in Kafka, regular expressions are resolved with the permissions of `caller`, so not at all without
     /// one.
-    pub(super) fn update_group(&mut self, changed: bool, caller: Option<&Caller>) {
+    ///
+    /// Returns whether the group epoch has changed.
+    pub(super) fn update_group(&mut self, changed: bool, caller: Option<&Caller>) -> bool {
+        let epoch = self.group().map(|group| group.epoch());
         self.forget_unused_regexes();
         let resolved = caller.is_some_and(|caller| self.resolve_regexes(caller));
         self.maybe_raise_epoch(changed || resolved);
         self.maybe_assign();
+        self.group().map(|group| group.epoch()) != epoch
     }
 
     fn forget_unused_regexes(&mut self) {
@@ -109,8 +113,7 @@ impl ConsumerStep<'_, '_> {
         if !changed && group.topics_checked_at == checked_at {
             return;
         }
-        let by_regex = group.regexes.values().flat_map(|resolved| &resolved.topics).map(String::as_str);
-        let topics: BTreeSet<&str> = group.subscriptions.topics().chain(by_regex).collect();
+        let topics: BTreeSet<&str> = group.topic_names().collect();
         let metadata_hash = self.shard.topic_hashes.of_topics(image, topics.into_iter());
         if changed || metadata_hash != group.metadata_hash() {
             let value = Some(ConsumerGroupValue { epoch: group.epoch().saturating_add(1), metadata_hash });
@@ -217,14 +220,15 @@ impl ConsumerStep<'_, '_> {
 
     /// Handles a deadline of the group, which may no longer exist or may have another type now.
     pub(in crate::group) fn on_timer(&mut self, timer: ConsumerTimer) {
-        let member = match timer {
-            ConsumerTimer::Session(member)
-            | ConsumerTimer::Revocation(member)
-            | ConsumerTimer::Join(member)
-            | ConsumerTimer::Sync(member) => member,
+        let (member, cause) = match timer {
+            ConsumerTimer::Session(member) => (member, RebalanceCause::SessionTimeout),
+            ConsumerTimer::Revocation(member) | ConsumerTimer::Join(member) | ConsumerTimer::Sync(member) => {
+                (member, RebalanceCause::RebalanceTimeout)
+            }
             ConsumerTimer::Confirmation(_) => return,
         };
         if self.group().is_some_and(|group| group.members.contains_key(&member)) {
+            self.blame(&member, cause);
             self.remove_members(&BTreeSet::from([member]));
         }
     }

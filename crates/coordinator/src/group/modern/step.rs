@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use klamm_metadata::MetadataImage;
-use klamm_types::Timestamp;
+use klamm_types::{RebalanceCause, Timestamp};
 
 use super::TargetEpochValue;
 use crate::group::shard::{GroupShard, Membership, Step};
@@ -58,6 +58,20 @@ impl<'s, 'c, G: GroupType> ModernStep<'s, 'c, G> {
         let group = self.shard.group_mut(self.id);
         if let Some(group) = group.and_then(|group| G::in_membership(&mut group.membership)) {
             change(group);
+        }
+    }
+
+    /// Notes that `member` causes a rebalance.
+    pub(in crate::group) fn blame(&mut self, member: &str, cause: RebalanceCause) {
+        self.shard.note_rebalance(self.step, self.id, cause, Some((member, None)));
+    }
+
+    /// Notes a new group epoch, which the topics have caused unless a member `is_new` or has changed.
+    pub(in crate::group) fn note_epoch(&mut self, changed: Option<&str>, is_new: bool) {
+        match changed {
+            Some(member) if is_new => self.blame(member, RebalanceCause::Joined),
+            Some(member) => self.blame(member, RebalanceCause::Rejoined),
+            None => self.shard.note_rebalance(self.step, self.id, RebalanceCause::TopicsChanged, None),
         }
     }
 

@@ -168,15 +168,19 @@ impl OffsetStep<'_, '_> {
             let mut topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let mut value = self.committed_offset(partition)?;
             let partition = PartitionId(partition.partition);
-            let (context, offsets) = (self.step.context, self.shard.group(group).map(|group| &group.offsets));
-            if offsets.is_none_or(|all| all.get(&topic, partition).is_none())
+            let (context, known) = (self.step.context, self.shard.group(group));
+            if known.is_none_or(|group| group.offsets.get(&topic, partition).is_none())
                 && let Some(old) = deleted_origin(&context.image, partition, &value)
             {
                 let is_gone = context.image.topics.partition(value.topic_id, partition).is_none();
                 if committer.epoch < 0 {
                     // An administrator may have loaded the same records again. The epoch would make them look truncated.
                     value.leader_epoch = None;
-                } else if is_gone || offsets.is_some_and(|all| all.is_late(context, old, partition, &value)) {
+                } else if is_gone
+                    || known.is_some_and(|group| {
+                        group.is_late(context, committer.member, (old, partition), &value)
+                    })
+                {
                     // It would skip records of the new topic, and an undelete would repeat those of the old one.
                     (topic, value.topic_id) = (suspended_name(old), old);
                 }

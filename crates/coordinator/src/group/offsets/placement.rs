@@ -11,7 +11,7 @@ use klamm_types::{PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
 use super::store::{GroupOffsets, StoredOffset};
 use crate::Context;
-use crate::group::CommittedOffset;
+use crate::group::{CommittedOffset, Group};
 
 pub(in crate::group) const SUSPENDED_PREFIX: &str = "__deleted.";
 /// How long a consumer may hold records of a topic that has lost its name: the default `max.poll.interval.ms`.
@@ -85,6 +85,25 @@ pub(in crate::group) struct Misplaced<'a> {
     pub(super) place: Place,
 }
 
+impl Group {
+    /// Whether `offset` continues the suspended one of `old`, soon after the deletion, and `member` has not joined since.
+    /// A topic that 0.5.0 has created begins at the epoch of the deleted one, so the epoch alone is no proof.
+    pub(super) fn is_late(
+        &self,
+        context: &Context,
+        member: &str,
+        (old, partition): (TopicId, PartitionId),
+        offset: &CommittedOffset,
+    ) -> bool {
+        let deleted_at = context.image.trash.topic(old).and_then(|old| old.deleted_at);
+        let suspended = self.offsets.get(&suspended_name(old), partition).map(|stored| &stored.value);
+        deleted_at.is_none_or(|at| {
+            context.wall < at.plus_millis(STALE_POSITION_MS_MAX) && !self.has_joined_since(member, at)
+        }) && suspended
+            .is_some_and(|old| offset.leader_epoch >= old.leader_epoch && offset.offset >= old.offset)
+    }
+}
+
 impl GroupOffsets {
     /// The committed and the pending offsets that are not in their places.
     pub(in crate::group) fn misplaced<'a>(
@@ -129,22 +148,6 @@ impl GroupOffsets {
             }
         }
         placed
-    }
-
-    /// Whether `offset` continues the suspended one of `old`, soon after the deletion. A topic that 0.5.0 has created
-    /// begins at the epoch of the deleted one, so the epoch alone is no proof.
-    pub(super) fn is_late(
-        &self,
-        context: &Context,
-        old: TopicId,
-        partition: PartitionId,
-        offset: &CommittedOffset,
-    ) -> bool {
-        let deleted_at = context.image.trash.topic(old).and_then(|old| old.deleted_at);
-        deleted_at.is_none_or(|at| context.wall < at.plus_millis(STALE_POSITION_MS_MAX))
-            && self.get(&suspended_name(old), partition).is_some_and(|StoredOffset { value, .. }| {
-                offset.leader_epoch >= value.leader_epoch && offset.offset >= value.offset
-            })
     }
 
     /// Whether offsets of `topic` may be under another name than that of its `place`. This searches nothing.

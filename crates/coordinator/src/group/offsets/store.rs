@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_metadata::PersistentMap;
+use klamm_metadata::{MetadataImage, PersistentMap};
 use klamm_types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 
 use crate::group::{CommittedOffset, GroupId};
@@ -49,6 +49,22 @@ impl GroupOffsets {
             partitions.iter().map(move |(partition, offset)| (topic, *partition, offset))
         };
         self.committed.iter().flat_map(of_topic)
+    }
+
+    /// The committed offsets, without those of deleted topics.
+    pub(in crate::group) fn in_existing_topics(
+        &self,
+        image: &MetadataImage,
+    ) -> Vec<(TopicName, Vec<(PartitionId, Offset)>)> {
+        let of_topic = |(name, partitions): (&TopicName, &PersistentMap<PartitionId, StoredOffset>)| {
+            let topic = image.topics.topic_by_name(name)?;
+            let own = partitions.iter().filter(|(_, offset)| {
+                [topic.id, TopicId::ZERO].contains(&offset.value.topic_id) && offset.value.offset.0 >= 0
+            });
+            let offsets: Vec<_> = own.map(|(partition, offset)| (*partition, offset.value.offset)).collect();
+            (!offsets.is_empty()).then(|| (name.clone(), offsets))
+        };
+        self.committed.iter().filter_map(of_topic).collect()
     }
 
     /// Whether an open transaction will change the offset of this partition.

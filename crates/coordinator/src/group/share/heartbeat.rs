@@ -5,6 +5,7 @@ use std::sync::Arc;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use klamm_types::RebalanceCause;
 
 use super::codec::to_wire;
 use super::group::ShareGroup;
@@ -45,6 +46,7 @@ impl ShareStep<'_, '_> {
             ..ShareGroupHeartbeatResponse::default()
         };
         if request.member_epoch == LEAVE_EPOCH {
+            self.blame(&member, RebalanceCause::Left);
             self.remove_member(&member);
             return ShareResponse::Heartbeat(response, None);
         }
@@ -115,6 +117,7 @@ impl ShareStep<'_, '_> {
         }
         if old.is_none_or(|old| old.topics != new.topics) {
             self.raise_epoch();
+            self.note_epoch(Some(member), old.is_none());
         } else {
             self.raise_epoch_if_topics_changed();
         }

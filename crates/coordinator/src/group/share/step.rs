@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
+use klamm_types::RebalanceCause;
 
 use super::config::ShareGroupConfig;
 use super::group::ShareGroup;
@@ -73,6 +74,7 @@ impl ShareStep<'_, '_> {
     pub(in crate::group) fn on_timer(&mut self, timer: ShareTimer) {
         match timer {
             ShareTimer::Session(member) if self.group().members.contains_key(&member) => {
+                self.blame(&member, RebalanceCause::SessionTimeout);
                 self.remove_member(&member);
             }
             ShareTimer::Session(_) => {}

@@ -32,6 +32,7 @@ impl ShareStep<'_, '_> {
         }
         if self.metadata_hash(&group) != group.metadata_hash() {
             self.raise_epoch();
+            self.note_epoch(None, false);
         }
         self.update(|group| group.topics_checked_at = checked_at);
     }

@@ -13,6 +13,7 @@ use klamm_protocol::messages::streams_group_heartbeat_request::TaskOffset;
 use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use klamm_protocol::records::StreamsGroupMemberMetadataValue;
 use klamm_protocol::records::streams_group_member_metadata_value::{Endpoint, KeyValue};
+use klamm_types::RebalanceCause;
 
 use super::reconciliation::Owned;
 use super::record::{Role, StreamsRecord, Task, listed_tasks};
@@ -83,6 +84,9 @@ impl StreamsStep<'_, '_> {
             self.note_confirmation(&member, owned);
         }
         self.update_group(&topics, member_changed);
+        if self.group().epoch() != group.epoch() {
+            self.note_epoch(member_changed.then_some(&*member), request.member_epoch == JOIN_EPOCH);
+        }
         self.reconcile(&member, request.member_epoch, owned.as_ref());
         self.set_timer(StreamsTimer::Session(Arc::clone(&member)), self.settings.session_timeout_ms);
         let response = self.response(caller, request, &topics.layout);
@@ -222,6 +226,7 @@ impl StreamsStep<'_, '_> {
                 self.write(StreamsRecord::Assignment(member, Some(Arc::new(away))));
             }
         } else {
+            self.blame(&member, RebalanceCause::Left);
             self.remove_member(&member);
         }
         Ok(StreamsGroupHeartbeatResponse {

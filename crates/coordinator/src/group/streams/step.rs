@@ -5,6 +5,7 @@ use std::sync::Arc;
 use klamm_metadata::MetadataImage;
 use klamm_protocol::records::StreamsGroupMetadataValue;
 use klamm_protocol::records::streams_group_metadata_value::LastAssignmentConfig;
+use klamm_types::RebalanceCause;
 
 use super::assignor::{Candidate, assign};
 use super::group::{CheckedTopics, SoftState, StreamsGroup};
@@ -224,9 +225,13 @@ impl StreamsStep<'_, '_> {
     }
 
     pub(in crate::group) fn on_timer(&mut self, timer: StreamsTimer) {
-        if let StreamsTimer::Session(member) | StreamsTimer::Revocation(member) = timer
-            && self.group().members.contains_key(&member)
-        {
+        let (member, cause) = match timer {
+            StreamsTimer::Session(member) => (member, RebalanceCause::SessionTimeout),
+            StreamsTimer::Revocation(member) => (member, RebalanceCause::RebalanceTimeout),
+            StreamsTimer::InitialDelay => return,
+        };
+        if self.group().members.contains_key(&member) {
+            self.blame(&member, cause);
             self.remove_member(&member);
         }
     }

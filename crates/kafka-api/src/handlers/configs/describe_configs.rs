@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use klamm_broker::backup::Backups;
 use klamm_broker::tier::Recovery;
-use klamm_broker_coordinators::SharePartitions;
+use klamm_broker_coordinators::{Groups, SharePartitions};
 use klamm_protocol::alarms::decode_filter;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
@@ -20,6 +20,7 @@ use klamm_protocol::{ErrorCode, PrivateResource, VersionRange};
 use klamm_types::TopicName;
 
 use crate::dispatch::context::RequestContext;
+use crate::dispatch::quirks::Quirk;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::ApiError;
@@ -30,6 +31,7 @@ use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::mirrors;
 use crate::handlers::configs::node_versions;
 use crate::handlers::configs::plan;
+use crate::handlers::configs::rebalances;
 use crate::handlers::configs::registry_facts;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::share_records;
@@ -59,6 +61,7 @@ pub(crate) struct DescribeConfigsHandler {
     backups: Option<Arc<Backups>>,
     recovery: Option<Arc<Recovery>>,
     traffic: Option<Traffic>,
+    groups: Option<Arc<dyn Groups>>,
 }
 
 type Entries = Vec<DescribeConfigsResourceResult>;
@@ -74,6 +77,7 @@ impl DescribeConfigsHandler {
             backups: None,
             recovery: None,
             traffic: None,
+            groups: None,
         }
     }
 
@@ -91,6 +95,10 @@ impl DescribeConfigsHandler {
 
     pub(crate) fn with_recovery(self, recovery: Option<Arc<Recovery>>) -> Self {
         Self { recovery, ..self }
+    }
+
+    pub(crate) fn with_groups(self, groups: Arc<dyn Groups>) -> Self {
+        Self { groups: Some(groups), ..self }
     }
 
     pub(crate) fn with_traffic(self, traffic: Traffic) -> Self {
@@ -213,6 +221,7 @@ impl DescribeConfigsHandler {
                     async move { response(vec![trash_room::describe(&plane, resource).await]) },
                 )
             }
+            PrivateResource::Rebalances => rebalances::describe(&**self.groups.as_ref()?, resources.pop()?),
             PrivateResource::Traffic => self.traffic.clone()?.describe(resources.pop()?),
             _ => return None,
         })
@@ -314,7 +323,13 @@ impl Handler for DescribeConfigsHandler {
         };
         let mut resources = request.resources;
         self.describe_slow(&mut resources).unwrap_or_else(|| {
-            PendingResponse::ready(self.results(&view, resources, detail, context.version))
+            let mut results = self.results(&view, resources, detail, context.version);
+            if let Response::Message(response) = &mut results
+                && context.software.has(Quirk::FailsOnNotices)
+            {
+                response.results.iter_mut().for_each(alarms::remove_notices);
+            }
+            PendingResponse::ready(results)
         })
     }
 }

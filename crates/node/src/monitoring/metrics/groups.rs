@@ -1,24 +1,27 @@
 //! Metrics of the group coordinator.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use klamm_broker_coordinators::{GroupCoordinator, GroupLag, GroupOverview};
-use prometheus_client::encoding::EncodeMetric as _;
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::gauge::ConstGauge;
+use klamm_broker_coordinators::GroupCoordinator;
+use klamm_coordinator::group::GroupSummary;
+use klamm_types::{RebalanceStorm, Timestamp};
 use tokio::runtime::Handle;
 
+use super::lags::Lags;
 use super::samples::Samples;
 
-/// The most pairs of a group and a partition that get their own samples.
-const LAGS_MAX: usize = 1_000;
-
-/// How long the coordinator may take to describe its groups; later ones are left out.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long the coordinator may take to describe its groups. Prometheus waits 10 s by default.
+const PATIENCE: Duration = Duration::from_secs(7);
 
 /// Blocks until the coordinator responds, so it must not be called from async code.
-pub(super) fn write_groups(groups: &GroupCoordinator, samples: &mut Samples<'_, '_>) -> fmt::Result {
+pub(super) fn write_groups(
+    groups: &GroupCoordinator,
+    now: Timestamp,
+    lags: &mut Lags,
+    samples: &mut Samples<'_, '_>,
+) -> fmt::Result {
     let counts = groups.metrics().counts();
     for (name, help, value) in [
         ("group_coordinator_appends", "Appends of the group coordinator", counts.appends),
@@ -33,29 +36,36 @@ pub(super) fn write_groups(groups: &GroupCoordinator, samples: &mut Samples<'_, 
     let (help, longest) = ("The longest time from an election to service", as_gauge(counts.load_ms_max));
     samples.gauge("group_coordinator_load_milliseconds_max", help, longest)?;
     let Ok(runtime) = Handle::try_current() else { return Ok(()) };
-    let overview = async { tokio::time::timeout(PATIENCE, groups.overview(LAGS_MAX)).await };
-    let GroupOverview { by_state, lags } = runtime.block_on(overview).unwrap_or_default();
-    let help = "Groups that this broker coordinates, by their state";
-    let mut family = samples.encoder.encode_descriptor("groups", help, None, MetricType::Gauge)?;
-    for (state, count) in by_state {
-        let labels = [("state", state)];
-        let count = i64::try_from(count).unwrap_or(i64::MAX);
-        ConstGauge::new(count).encode(family.encode_family(&labels)?)?;
-    }
-    let help = "Records that a group has not committed yet, for up to 1000 partitions of groups";
-    let mut family = samples.encoder.encode_descriptor("group_lag", help, None, MetricType::Gauge)?;
-    for lag in &lags {
-        ConstGauge::new(as_gauge(lag.records)).encode(family.encode_family(&labels_of(lag))?)?;
-    }
-    let help = "Age of the next batch that a group has not committed, for the same partitions";
-    let mut family =
-        samples.encoder.encode_descriptor("group_lag_milliseconds", help, None, MetricType::Gauge)?;
-    for (lag, millis) in lags.iter().filter_map(|lag| Some((lag, lag.millis?))) {
-        ConstGauge::new(as_gauge(millis)).encode(family.encode_family(&labels_of(lag))?)?;
-    }
-    Ok(())
+    let overview = runtime.block_on(async {
+        tokio::time::timeout(PATIENCE, groups.measure_groups(|some| lags.add(some))).await
+    });
+    let help =
+        "1 if the groups of this broker could be listed in time; otherwise their metrics are incomplete";
+    samples.gauge("groups_listed", help, i64::from(overview.is_ok()))?;
+    let overview = overview.unwrap_or_default();
+    let mut by_state = BTreeMap::<&str, u64>::new();
+    overview.iter().for_each(|group| *by_state.entry(group.state).or_default() += 1);
+    let states = by_state.into_iter().map(|(state, count)| ([("state", state)], count));
+    samples.gauges("groups", "Groups that this broker coordinates, by their state", states)?;
+    write_rebalances(&overview, now, samples)
 }
 
-fn labels_of(lag: &GroupLag) -> [(&'static str, String); 3] {
-    [("group", lag.group.clone()), ("topic", lag.topic.clone()), ("partition", lag.partition.to_string())]
+fn write_rebalances(groups: &[GroupSummary], now: Timestamp, samples: &mut Samples<'_, '_>) -> fmt::Result {
+    let known = groups.iter().filter(|group| group.has_members || group.rebalances.is_some());
+    let counts = known
+        .map(|group| ([("group", &*group.id)], group.rebalances.as_ref().map_or(0, |known| known.count)));
+    samples.counters(
+        "group_rebalances",
+        "Rebalances of a group since this broker became its coordinator",
+        counts,
+    )?;
+    let storms = groups.iter().filter(|group| group.has_members).filter_map(|group| {
+        let RebalanceStorm { member, count, .. } = group.rebalances.as_ref()?.history.worst_client(now)?;
+        Some((
+            [("group", &*group.id), ("client_id", &*member.client_id), ("host", &*member.host)],
+            count as u64,
+        ))
+    });
+    let help = "How many rebalances one client has recently caused, while it keeps doing so";
+    samples.gauges("group_client_rebalances", help, storms)
 }

@@ -1,8 +1,9 @@
 //! Metrics of the share partitions that a broker leads.
 
+use std::cmp::Reverse;
 use std::fmt;
 
-use klamm_broker_coordinators::{SharePartitionView, SharePartitions};
+use klamm_broker_coordinators::{ShareOverview, SharePartitionView, SharePartitions};
 use prometheus_client::encoding::EncodeMetric as _;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -10,14 +11,13 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::samples::{Samples, as_gauge};
 
-/// The most share partitions that get their own samples.
-const LISTED_MAX: usize = 1_000;
-
+/// Returns how many share partitions were left out.
 pub(super) fn write_share_partitions(
     partitions: &SharePartitions,
+    partitions_max: usize,
     samples: &mut Samples<'_, '_>,
-) -> fmt::Result {
-    let overview = partitions.overview(LISTED_MAX);
+) -> Result<usize, fmt::Error> {
+    let overview = worst(partitions, partitions_max);
     let metrics = partitions.metrics();
     for (name, help, counter) in [
         ("share_deliveries", "Records that members of share groups have acquired", &metrics.deliveries),
@@ -79,5 +79,15 @@ pub(super) fn write_share_partitions(
         ];
         ConstCounter::new(stats.given_up_total).encode(family.encode_family(&labels)?)?;
     }
-    Ok(())
+    Ok(overview.active - overview.listed.len())
+}
+
+fn worst(partitions: &SharePartitions, listed_max: usize) -> ShareOverview {
+    let mut overview = partitions.overview(usize::MAX);
+    let rank = |view: &SharePartitionView| {
+        Reverse((view.stats.archiving, view.stats.given_up_total, view.stats.acquired))
+    };
+    overview.listed.sort_by_key(rank);
+    overview.listed.truncate(listed_max);
+    overview
 }

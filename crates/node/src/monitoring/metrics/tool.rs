@@ -46,7 +46,7 @@ impl Collector for ToolView {
 }
 
 impl NodeView for ToolView {
-    fn metrics(&self) -> String {
+    fn metrics(&self, _partitions_max: usize) -> String {
         let mut collectors = Registry::with_prefix("klamm");
         collectors.register_collector(Box::new(self.clone()));
         let mut text = String::new();

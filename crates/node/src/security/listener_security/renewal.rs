@@ -8,7 +8,7 @@ use klamm_broker::metadata::ClusterMetadata;
 use klamm_config::store_setting;
 use klamm_kafka_api::{KeyStores, ListenerSecurity};
 use klamm_metadata::{ConfigResource, MetadataImage};
-use klamm_security::tls::{ServerTls, TlsSettings, expiry_error, expiry_warning};
+use klamm_security::tls::{ServerTls, TlsSettings, expiry_error, expiry_time, expiry_warning};
 use klamm_types::{Alarm, AlarmCode};
 use rustls::pki_types::{CertificateDer, UnixTime};
 
@@ -113,25 +113,34 @@ impl Renewal {
 
     /// A line for each listener whose certificate has expired or expires soon. This reads memory only.
     pub(crate) fn expiry_warnings(&self) -> Vec<String> {
-        self.about_certificates(expiry_warning)
+        self.expiry_alarms().into_iter().map(|alarm| alarm.message).collect()
     }
 
-    /// The alarm about expired certificates. One that only expires soon raises none, because the rolling
-    /// restart that replaces it waits until the cluster is healthy.
-    pub(crate) fn expiry_alarm(&self) -> Option<Alarm> {
-        let message = self.about_certificates(expiry_error).join("; ");
-        (!message.is_empty()).then_some(Alarm::new(AlarmCode::CertificateExpired, message))
+    /// A certificate that only expires soon is a warning, because the rolling restart that replaces it waits until the
+    /// cluster is healthy.
+    pub(crate) fn expiry_alarms(&self) -> Vec<Alarm> {
+        let now = UnixTime::now();
+        let alarm = |(listener, certificate): (String, CertificateDer<'_>)| {
+            let code = match expiry_error(&certificate, now) {
+                Some(_) => AlarmCode::CertificateExpired,
+                None => AlarmCode::CertificateExpiring,
+            };
+            Some(Alarm::new(code, format!("listener {listener}: {}", expiry_warning(&certificate, now)?)))
+        };
+        self.certificates().into_iter().filter_map(alarm).collect()
     }
 
-    fn about_certificates(&self, check: fn(&CertificateDer<'_>, UnixTime) -> Option<String>) -> Vec<String> {
-        let warning = |listener: &String| {
+    /// Each listener's certificate. If clients and nodes get different ones, it is the one that expires first.
+    pub(crate) fn certificates(&self) -> Vec<(String, CertificateDer<'static>)> {
+        let certificate = |listener: &String| {
             let for_clients = self.servers.get(listener).and_then(|server| server.certificate());
             let for_nodes = self.links.stores(listener).map(|stores| stores.certificate());
-            let mut certificates = for_clients.into_iter().chain(for_nodes);
-            let warning = certificates.find_map(|own| check(&own, UnixTime::now()))?;
-            Some(format!("listener {listener}: {warning}"))
+            Some((
+                listener.clone(),
+                for_clients.into_iter().chain(for_nodes).min_by_key(|own| expiry_time(own))?,
+            ))
         };
-        self.listeners().filter_map(warning).collect()
+        self.listeners().filter_map(certificate).collect()
     }
 
     /// The listeners that have stores.

@@ -11,6 +11,7 @@ use klamm_protocol::messages::{
     ConsumerProtocolSubscription, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
     LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
+use klamm_types::RebalanceCause;
 
 use super::embedded::{self, CONSUMER_PROTOCOL_TYPE};
 use crate::group::consumer::group::ConsumerGroup;
@@ -39,6 +40,7 @@ impl ConsumerStep<'_, '_> {
     ) {
         if let Some(last) = self.last_modern_holder(&request) {
             // The last KIP-848 client has restarted with the classic protocol.
+            self.blame(&last, RebalanceCause::Left);
             self.remove_members(&BTreeSet::from([last]));
         }
         match self.group() {
@@ -205,7 +207,9 @@ impl ConsumerStep<'_, '_> {
         let (member, _) = group.classic_member(&request.member_id, instance, request.generation_id)?;
         self.start_session(&member);
         // If there are only classic members, no other request checks for changed topics.
-        self.update_group(false, None);
+        if self.update_group(false, None) {
+            self.note_epoch(None, false);
+        }
         if self.group().is_some_and(|group| group.should_rejoin(&member)) {
             self.expect_join(&member);
             return Err(ErrorCode::RebalanceInProgress);
@@ -250,6 +254,9 @@ impl ConsumerStep<'_, '_> {
             response.members = request.members.iter().map(answer).collect();
         } else {
             response.error_code = leave(&request.member_id, None);
+        }
+        for member in &leaving {
+            self.blame(member, RebalanceCause::Left);
         }
         self.remove_members(&leaving);
         self.step.respond(request_id, GroupResponse::Leave(response));

@@ -122,6 +122,9 @@ fn a_consumer_group_is_fenced_only_if_it_subscribes_to_the_topic() {
         assert_eq!(test.fetch(true), Ok(100));
         test.advance(30_000);
         assert_eq!(test.has_rejoined(id(1)), subscribed != "t");
+        let history = test.shard.rebalance_history(GROUP).recent;
+        let causes = Vec::from_iter(history.iter().rev().map(|one| one.cause.name()));
+        assert_eq!(causes, if subscribed == "t" { vec!["joined", "undelete"] } else { vec!["joined"] });
         beat(&mut test, subscribed, 0);
         test.advance(100);
         assert!(test.has_rejoined(id(1)));
@@ -174,6 +177,7 @@ fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch
         (true, 0, 1, 100),
         (true, 0, -1, 100),
         (false, 0, 0, 100),
+        (true, 1, 0, 100),
         (true, 300_000, 0, 100),
     ] {
         let mut test = group_in_second_topic();
