@@ -1,4 +1,5 @@
 # `klamm why` names the cause of an alert, and its runbook is the section of the manual that says what to do.
+# Clusters are told apart by the target labels `cluster`, `namespace` and `klamm_cluster`; one of them is enough.
 groups:
   - name: klamm
     rules:
@@ -10,35 +11,38 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           runbook: "docs/operate/findings.md#broker-down"
       - alert: KlammPartitionsOffline
-        expr: max(klamm_controller_offline_partitions) > 0
+        expr: max by (cluster, namespace, klamm_cluster) (klamm_controller_offline_partitions) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader: they can be neither written nor read"
           runbook: "docs/operate/findings.md#partition-offline"
       - alert: KlammPartitionsReadOnly
-        expr: sum(klamm_broker_under_min_isr_partitions) > 0
+        expr: sum by (cluster, namespace, klamm_cluster) (klamm_broker_under_min_isr_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions refuse producers with acks=all: too few replicas are in sync"
           runbook: "docs/operate/monitoring.md#klammpartitionsreadonly"
       - alert: KlammPartitionsUnderReplicated
-        expr: sum(klamm_broker_under_replicated_partitions) > 0
+        expr: sum by (cluster, namespace, klamm_cluster) (klamm_broker_under_replicated_partitions) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions lack a replica that is in sync"
           runbook: "docs/operate/findings.md#replica-behind"
       - alert: KlammNoActiveController
-        expr: absent(klamm_controller_active == 1)
+        expr: >-
+          (count by (cluster, namespace, klamm_cluster) (up{job="klamm"})
+          unless count by (cluster, namespace, klamm_cluster) (klamm_controller_active == 1))
+          or on () absent(klamm_controller_active == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "No controller is active: topics, leaders and settings cannot change"
           runbook: "docs/operate/findings.md#no-quorum"
       - alert: KlammBrokerFenced
-        expr: max(klamm_controller_fenced_brokers) > 0
+        expr: max by (cluster, namespace, klamm_cluster) (klamm_controller_fenced_brokers) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -92,7 +96,7 @@ groups:
           summary: "{{ $labels.instance }} has found damage in its logs"
           runbook: "docs/operate/findings.md#log-damaged"
       - alert: KlammAlarmActive
-        expr: klamm_broker_active_alarms{code!~"defaults-differ|message-limit-too-high|overloaded"} > 0
+        expr: klamm_broker_active_alarms{code!~"defaults-differ|message-limit-too-high|overloaded|certificate-expiring|client-throttled"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -115,16 +119,71 @@ groups:
           summary: "{{ $labels.instance }} is at its limit, and slows down its largest clients"
           runbook: "docs/operate/monitoring.md#klammoverloaded"
       - alert: KlammGroupFallsBehind
+        # Brokers before 0.6.0 have only klamm_group_lag.
         expr: >-
-          sum by (group) (klamm_group_lag) > 1000
-          and sum by (group) (deriv(klamm_group_lag[15m])) > 0
+          (sum by (cluster, namespace, klamm_cluster, group) (klamm_group_topic_lag) or sum by (cluster, namespace, klamm_cluster, group) (klamm_group_lag)) > 1000
+          and (sum by (cluster, namespace, klamm_cluster, group) (deriv(klamm_group_topic_lag[15m]))
+          or sum by (cluster, namespace, klamm_cluster, group) (deriv(klamm_group_lag[15m]))) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} reads more slowly than others write, and is {{ $value }} records behind"
           runbook: "docs/operate/findings.md#group-behind"
+      - alert: KlammGroupMissedRecords
+        expr: max by (cluster, namespace, klamm_cluster, group, topic) (klamm_group_topic_deleted_unread_records) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} records of {{ $labels.topic }} were deleted before group {{ $labels.group }} read them"
+          runbook: "docs/operate/findings.md#group-overtaken"
+      - alert: KlammGroupSkipsPartition
+        expr: >-
+          max by (cluster, namespace, klamm_cluster, group, topic) (delta(klamm_group_topic_uncommitted_records[15m])) > 0
+          and on (cluster, namespace, klamm_cluster, group) klamm_group_topic_lag
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records pile up in a partition of {{ $labels.topic }} in which group {{ $labels.group }} has never committed"
+          runbook: "docs/operate/monitoring.md#klammgroupskipspartition"
+      - alert: KlammGroupUnstable
+        expr: max by (cluster, namespace, klamm_cluster, group, client_id, host) (klamm_group_client_rebalances) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Client {{ $labels.client_id }} on {{ $labels.host }} keeps causing rebalances of group {{ $labels.group }}"
+          runbook: "docs/operate/findings.md#group-unstable"
+      - alert: KlammGroupKeepsRebalancing
+        expr: >-
+          sum by (cluster, namespace, klamm_cluster, group) (increase(klamm_group_rebalances_total[5m])) >= 3
+          unless on (cluster, namespace, klamm_cluster, group) klamm_group_client_rebalances
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} has kept rebalancing for 20 minutes"
+          runbook: "docs/operate/monitoring.md#klammgroupkeepsrebalancing"
+      - alert: KlammLagUnknown
+        expr: klamm_groups_listed == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot measure the lag of its groups in time, so alerts about them may not fire"
+          runbook: "docs/operate/monitoring.md#klammlagunknown"
+      - alert: KlammClientThrottled
+        expr: max by (cluster, namespace, klamm_cluster, user, client_id, quota) (rate(klamm_quota_throttle_seconds_total[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.quota }} quota keeps delaying client {{ $labels.client_id }} of user {{ $labels.user }}"
+          runbook: "docs/operate/findings.md#client-throttled"
+      - alert: KlammCertificateExpiring
+        expr: klamm_certificate_expiring > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires soon, or has expired"
+          runbook: "docs/operate/findings.md#certificate-expiring"
       - alert: KlammTransactionsOverdue
-        expr: sum by (instance) (klamm_transactions_overdue) > 0 or sum by (instance) (klamm_partitions_with_late_transactions) > 0
+        expr: >-
+          sum by (cluster, namespace, klamm_cluster, instance) (klamm_transactions_overdue) > 0
+          or sum by (cluster, namespace, klamm_cluster, instance) (klamm_partitions_with_late_transactions) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -151,7 +210,7 @@ groups:
           summary: "{{ $labels.instance }} cannot load or store the state of share groups, so their members wait"
           runbook: "docs/operate/monitoring.md#klammqueuestateunavailable"
       - alert: KlammStreamsGroupNotReady
-        expr: sum(klamm_groups{state="NotReady"}) > 0
+        expr: sum by (cluster, namespace, klamm_cluster) (klamm_groups{state="NotReady"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -165,27 +224,27 @@ groups:
           summary: "Records on {{ $labels.instance }} are {{ $value }} seconds late for the object store"
           runbook: "docs/operate/monitoring.md#klammuploadsoverdue"
       - alert: KlammBackupOld
-        expr: min(klamm_remote_backup_age_seconds) > 1800
+        expr: min by (cluster, namespace, klamm_cluster) (klamm_remote_backup_age_seconds) > 1800
         labels: {severity: warning}
         annotations:
           summary: "The metadata has changed {{ $value }} seconds ago, and has no backup since"
           runbook: "docs/operate/monitoring.md#klammbackupold"
       - alert: KlammMirrorFailed
-        expr: sum by (topic) (klamm_mirror_failed_partitions) > 0
+        expr: sum by (cluster, namespace, klamm_cluster, topic) (klamm_mirror_failed_partitions) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions of the mirror {{ $labels.topic }} cannot be copied"
           runbook: "docs/operate/monitoring.md#klammmirrorfailed"
       - alert: KlammMirrorStalled
-        expr: max by (topic) (klamm_mirror_silent_seconds) > 60
+        expr: max by (cluster, namespace, klamm_cluster, topic) (klamm_mirror_silent_seconds) > 60
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "No copier has reached the mirror {{ $labels.topic }} for {{ $value }} seconds"
           runbook: "docs/operate/monitoring.md#klammmirrorstalled"
       - alert: KlammMirrorLagging
-        expr: max by (topic) (klamm_mirror_lag_seconds) > 60
+        expr: max by (cluster, namespace, klamm_cluster, topic) (klamm_mirror_lag_seconds) > 60
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -26,6 +26,37 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations: {runbook: "docs/operate/findings.md#no-quorum", summary: "No controller is active: topics, leaders and settings cannot change"}
+  - name: a cluster without a controller, beside one that has one
+    interval: 15s
+    input_series:
+      - {series: 'up{job="klamm", cluster="a", instance="one"}', values: "1x4 0x20"}
+      - {series: 'up{job="klamm", cluster="b", instance="two"}', values: "1x24"}
+      - {series: 'klamm_controller_active{cluster="b", instance="two"}', values: "1x24"}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KlammNoActiveController
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: a}
+            exp_annotations: {runbook: "docs/operate/findings.md#no-quorum", summary: "No controller is active: topics, leaders and settings cannot change"}
+  - name: a group that keeps rebalancing, one that is deployed, a cron job, and one with a failing client
+    interval: 1m
+    input_series:
+      - {series: 'klamm_group_rebalances_total{group="restless"}', values: "0+1x60"}
+      - {series: 'klamm_group_rebalances_total{group="deployed"}', values: "0x10 0+4x10 40x40"}
+      - {series: 'klamm_group_rebalances_total{group="cron"}', values: "0x4 2x4 4x4 6x4 8x4 10x4 12x4"}
+      - {series: 'klamm_group_rebalances_total{group="failing"}', values: "0+1x60"}
+      - {series: 'klamm_group_client_rebalances{group="failing", client_id="app", host="h"}', values: "3x60"}
+    alert_rule_test:
+      - eval_time: 28m
+        alertname: KlammGroupKeepsRebalancing
+        exp_alerts:
+          - exp_labels: {severity: warning, group: restless}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammgroupkeepsrebalancing", summary: "Group restless has kept rebalancing for 20 minutes"}
+      - eval_time: 3m
+        alertname: KlammGroupUnstable
+        exp_alerts:
+          - exp_labels: {severity: warning, group: failing, client_id: app, host: h}
+            exp_annotations: {runbook: "docs/operate/findings.md#group-unstable", summary: "Client app on h keeps causing rebalances of group failing"}
   - name: a disk that will be full in half a day, and one that is only half empty
     interval: 5m
     input_series:

@@ -21,6 +21,7 @@ services:
     volumes:
       - ./monitoring/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ./monitoring/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - ./monitoring/kafka-names.yml:/etc/prometheus/kafka-names.yml:ro
       - prometheus:/prometheus
 
   grafana:

@@ -12,8 +12,9 @@ use serde_json::Value;
 
 use crate::chaos::installed::Installed;
 
-/// Grafana makes its own of this, by the interval between scrapes.
-const RATE_INTERVAL: (&str, &str) = ("$__rate_interval", "10s");
+/// The variables that Grafana would replace.
+const VARIABLES: [(&str, &str); 4] =
+    [("$__rate_interval", "10s"), ("$cluster", "klamm"), ("$namespace", ""), ("$klamm_cluster", "")];
 
 #[test]
 #[ignore = "needs Prometheus, which `cargo xtask deploy-test` fetches"]
@@ -68,7 +69,10 @@ fn queries(dashboard: &Path) -> Vec<(String, String)> {
         for target in list(&panel["targets"]) {
             let query = target["expr"].as_str().unwrap();
             let title = panel["title"].as_str().unwrap_or_default().to_owned();
-            queries.push((title, query.replace(RATE_INTERVAL.0, RATE_INTERVAL.1)));
+            queries.push((
+                title,
+                VARIABLES.iter().fold(query.to_owned(), |text, (name, value)| text.replace(name, value)),
+            ));
         }
     }
     assert!(!queries.is_empty(), "the dashboard asks nothing");

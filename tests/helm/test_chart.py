@@ -66,6 +66,11 @@ class Files(unittest.TestCase):
         alerts = read(ROOT / "deploy/monitoring/alerts.yml")
         self.assertEqual(read(CHART / "files/alerts.yml"), alerts, "copy deploy/monitoring/alerts.yml into the chart")
         self.assertEqual(parse(everything())["PrometheusRule/klamm"]["spec"], yaml.safe_load(alerts))
+        names = read(ROOT / "deploy/monitoring/kafka-names.yml")
+        self.assertEqual(read(CHART / "files/kafka-names.yml"), names, "copy deploy/monitoring/kafka-names.yml into the chart")
+        objects = parse(template({"metrics": {"serviceMonitor": True, "kafkaNames": True}}))
+        self.assertEqual(objects["PrometheusRule/klamm"]["spec"], yaml.safe_load(names))
+        self.assertEqual(objects["ServiceMonitor/klamm"]["spec"]["endpoints"][0]["relabelings"][2]["replacement"], "klamm")
 
     def test_the_manifest_is_generated_from_the_chart(self) -> None:
         text = template(yaml.safe_load(read(MANIFEST.with_name("values.yaml"))), "--no-hooks")

@@ -147,6 +147,8 @@ mirror:
 metrics:
   serviceMonitor: false
   alerts: false
+  # Recording rules and labels for dashboards that were written for Kafka on Strimzi.
+  kafkaNames: false
   # The labels by which Prometheus selects them.
   labels: {}
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import urllib.request
 from collections.abc import Collection
 from contextlib import ExitStack
 from pathlib import Path
@@ -123,6 +124,10 @@ class Cluster(Terminal):
         lines = self.klamm(f"topic consume {topic} --raw --fields partition,offset,value --timeout 60 {options}").splitlines()
         fields = (line.split("\t", 2) for line in lines)
         return [Record(topic, int(partition), int(offset), value) for partition, offset, value in fields]
+
+    def metrics(self, node_id: int) -> str:
+        with urllib.request.urlopen(f"http://{self.host(node_id)}:9190/metrics") as response:
+            return str(response.read().decode())
 
     def forget(self, topic: str) -> None:
         """Leaves a topic out of the final check, because the scenario deletes it or lets its records expire."""

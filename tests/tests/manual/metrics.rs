@@ -28,6 +28,16 @@ const LOAD: &str = "klamm topic create orders -p 3 -r 3
     klamm topic create copy -p 3 -r 3 -c klamm.mirror.source=elsewhere -c klamm.mirror.state=mirroring
     klamm topic create orders || true";
 
+/// The labels of the metrics that need a certificate or a misbehaving client. Scenarios in `tests/findings` check them.
+const UNSAMPLED: [(&str, &[&str]); 6] = [
+    ("klamm_certificate_expiring", &["listener"]),
+    ("klamm_certificate_expiry_timestamp_seconds", &["listener"]),
+    ("klamm_group_client_rebalances", &["group", "client_id", "host"]),
+    ("klamm_group_topic_uncommitted_records", &["group", "topic"]),
+    ("klamm_group_topic_unmeasured_partitions", &["group", "topic"]),
+    ("klamm_quota_throttle_seconds_total", &["user", "client_id", "quota"]),
+];
+
 #[derive(Default)]
 struct Metric {
     kind: String,
@@ -59,6 +69,10 @@ async fn the_reference_of_metrics_is_up_to_date() {
     let sampled = wait_for("a sample of every metric", Duration::from_secs(60), async || {
         for id in [1, 2] {
             collect(&admin_page(&cluster.admin_endpoint(id), "/metrics").await.unwrap(), &mut metrics);
+        }
+        for (name, labels) in UNSAMPLED {
+            let metric: &mut Metric = metrics.get_mut(name).unwrap();
+            metric.labels.get_or_insert_with(|| labels.iter().map(|label| format!("`{label}`")).collect());
         }
         let empty: Vec<_> =
             metrics.iter().filter(|(_, metric)| metric.labels.is_none()).map(|(name, _)| name).collect();
