@@ -189,14 +189,17 @@ def commit_quickly(groups: range) -> None:
 def ten_thousand_groups_in_twenty_thousand_topics_all_have_their_lag(cluster: Cluster) -> None:
     """Prints how long a scrape takes. Every group lags, so each costs a read from its log."""
     cluster.start(1)
-    admin, producer = AdminClient(BROKER), Producer({**BROKER, "acks": 1})
+    admin = AdminClient(BROKER)
     for start in range(0, 20_000, 1_000):
         topics = [NewTopic(f"topic-{number}", 1, 1) for number in range(start, start + 1_000)]
         for created in admin.create_topics(topics, request_timeout=120).values():
             created.result()
-    for number in range(10_000):
-        producer.produce(f"topic-{number}", "record", partition=0)
-    assert producer.flush(200) == 0
+    # One librdkafka producer is too slow with thousands of topics.
+    for start in range(0, 10_000, 250):
+        producer = Producer({**BROKER, "acks": 1})
+        for number in range(start, start + 250):
+            producer.produce(f"topic-{number}", "record", partition=0)
+        assert producer.flush(60) == 0
     commit("group-0", "topic-0", {0: 0})
     for groups in (range(0), range(1_000), range(1_000, 10_000)):
         commit_quickly(groups)
