@@ -65,15 +65,15 @@ fn a_request_that_trickles_in_loses_its_memory_to_a_waiting_one() {
     });
     let request = produce(1, None, 30 << 20);
     let [mut slow, mut next] = [test.connect(), test.connect()];
-    let mut pieces = request.chunks(4 << 10).take(1_000);
-    pieces.by_ref().take(3).for_each(|piece| slow.send(piece));
+    let mut pieces = request.chunks(2 << 10).take(1_000);
+    pieces.by_ref().take(6).for_each(|piece| slow.send(piece));
     eventually("it is admitted", || test.server.memory().used_peak >= 30 << 20);
     let waiting = produce(1, None, 5 << 20);
     let sender = thread::spawn(move || {
         next.send(&waiting);
         next.frame()
     });
-    // This pace is enough for the read timeout.
+    // 40 KiB a second is enough for the read timeout, but not for a sixth of it.
     let is_cut_off = pieces.any(|piece| {
         thread::sleep(Duration::from_millis(50));
         !slow.try_send(piece)
