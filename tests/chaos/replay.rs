@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use klamm_client::{ClientOptions, Consumer, ConsumerOptions, NewTopic, Position};
+use klamm_client::{Consumer, ConsumerOptions, NewTopic, Position};
 use klamm_tests::cluster::Cluster;
 use klamm_tests::node_process::binary;
 use klamm_tests::{setup, stalls};
@@ -34,11 +34,8 @@ pub(crate) async fn from_slow_disk(cluster: &mut Cluster, victim: u16) {
     let slow =
         stalls::slow_reads(cluster.node(victim).pid().unwrap(), &cluster.home(victim).join("data")).unwrap();
     let mut consumers = tokio::task::JoinSet::new();
-    // The disk needs over a minute for all of them, and a request that timed out would only be repeated.
-    let options = ClientOptions { request_timeout: super::rig::PATIENCE, ..ClientOptions::default() };
     for at in partitions.into_iter().cycle().take(CONSUMERS) {
-        let client = klamm_client::Cluster::new(vec![cluster.endpoint(victim)], options.clone());
-        let mut consumer = Consumer::new(&client, ConsumerOptions::default());
+        let mut consumer = Consumer::new(&cluster.client_at(victim), ConsumerOptions::default());
         consumer.assign(at, Position::Beginning);
         consumers.spawn(async move { consumer.poll(super::rig::PATIENCE).await.unwrap().len() });
     }
