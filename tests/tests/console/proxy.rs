@@ -140,7 +140,8 @@ async fn people_use_the_console_behind_nginx() {
         let options = if has_login { with_logins(&secured) } else { open };
         let public_url = paths.map(|_| url.parse().unwrap());
         let console = Browser::of(ConsoleOptions { public_url, sample_interval: None, ..options }).await;
-        let (tls, upstream) = (if scheme == "https" { "ssl" } else { "" }, &console.origin);
+        let tls = if scheme == "https" { "ssl" } else { "" };
+        let upstream = &console.origin;
         servers.push_str(&format!(
             "server {{ listen 127.0.0.1:{port} {tls}; location {prefix}/ {{ \
              proxy_pass {upstream}{upstream_path}; proxy_set_header Host {host}; }} }}\n"

@@ -93,11 +93,13 @@ impl GroupCoordinator {
     /// Passes the lags of all groups to `on_lags`, some at a time, and returns the groups without their offsets. Those of
     /// a partition that is loading are left out. This computes for long, so it belongs on a blocking thread.
     pub async fn measure_groups(&self, mut on_lags: impl FnMut(&[TopicLag])) -> Vec<GroupSummary> {
-        let (image, started) = (self.replicas().image(), Instant::now());
+        let image = self.replicas().image();
+        let started = Instant::now();
         let shards = self.runtime.committed_shards().await;
         let mut share_groups = Vec::new();
         let others = shards.iter().flat_map(|(_, shard)| shard.summaries(&image));
-        let (mut groups, mut chunk) = (Vec::new(), Chunk::default());
+        let mut groups = Vec::new();
+        let mut chunk = Chunk::default();
         for mut group in others {
             if group.is_share {
                 share_groups.push(group);
@@ -161,7 +163,8 @@ impl GroupCoordinator {
         source: Source,
         skips_ages: bool,
     ) -> Vec<Option<MeasuredLag>> {
-        let (image, me) = (self.replicas().image(), self.replicas().node_id());
+        let image = self.replicas().image();
+        let me = self.replicas().node_id();
         let mut indexes = HashMap::with_hasher(foldhash::fast::RandomState::default());
         let (mut local, mut replicas) = (Vec::new(), Vec::new());
         let mut remote: BTreeMap<BrokerId, Vec<(usize, Position)>> = BTreeMap::new();

@@ -83,7 +83,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn drops_do_not_count_as_progress() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
         let mut window = ProgressWindow::open(start, 30 * second);
         for tick in 1..30 {
             window.moved(start + tick * second, 1);
@@ -95,7 +96,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_request_makes_progress_whatever_its_size() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
         for (len, enough) in [(100_000, 5_000), (30 << 20, 64 << 10)] {
             let mut window = ProgressWindow::for_request(len, start, 5 * second);
             window.moved(start + second, enough - 1);
@@ -107,7 +109,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_timer_fires_at_the_first_deadline_and_again_when_armed() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
         let mut timer = Timer::new(start);
         timer.arm(start, [Some(start + 9 * second), None, Some(start + 5 * second)]);
         timer.arm(start, [Some(start + 7 * second)]);

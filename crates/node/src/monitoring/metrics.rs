@@ -277,7 +277,8 @@ impl Collector for NodeCollector {
 impl NodeCollector {
     fn write_broker(&self, view: &BrokerView, samples: &mut Samples<'_, '_>) -> fmt::Result {
         let BrokerView { broker, coordinators, socket_server, validation, overload, .. } = view;
-        let (history, max) = (&self.node.history, self.partitions_max);
+        let history = &self.node.history;
+        let max = self.partitions_max;
         of_broker(broker, samples)?;
         samples.alarms(broker)?;
         of_followers(broker, samples)?;

@@ -30,7 +30,8 @@ pub async fn measure_lags(offsets: Vec<(PartitionHandle, Offset)>, skips_ages: b
     let clock = Clock::start();
     let deadline = clock.after(if skips_ages { Duration::ZERO } else { READ_TIME_MAX });
     let measure = move || {
-        let (mut lags, mut behind) = (Vec::with_capacity(offsets.len()), Vec::new());
+        let mut lags = Vec::with_capacity(offsets.len());
+        let mut behind = Vec::new();
         for (index, (replica, offset)) in offsets.iter().enumerate() {
             let bounds = replica.bounds();
             let next = (*offset).max(bounds.log_start_offset);

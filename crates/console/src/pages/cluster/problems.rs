@@ -204,7 +204,8 @@ fn explanation(state: PartitionState) -> Option<(Severity, &'static str, &'stati
 
 pub(super) fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
     let path = &dir.path;
-    let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
+    let total = dir.total_bytes?;
+    let free = dir.usable_bytes?;
     (DiskSpace::new(total, free) == DiskSpace::NearlyFull).then(|| Problem {
         severity: Severity::Endangered,
         what: format!("the disk of {path} of broker {broker} is nearly full"),

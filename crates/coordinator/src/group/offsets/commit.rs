@@ -168,7 +168,8 @@ impl OffsetStep<'_, '_> {
             let mut topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let mut value = self.committed_offset(partition)?;
             let partition = PartitionId(partition.partition);
-            let (context, known) = (self.step.context, self.shard.group(group));
+            let context = self.step.context;
+            let known = self.shard.group(group);
             if known.is_none_or(|group| group.offsets.get(&topic, partition).is_none())
                 && let Some(old) = deleted_origin(&context.image, partition, &value)
             {

@@ -23,7 +23,7 @@ struct Total {
 }
 
 impl Total {
-    fn of(partitions: &[PartitionLag]) -> Self {
+    fn from_partitions(partitions: &[PartitionLag]) -> Self {
         let mut total = Self::default();
         for PartitionLag { committed, measured, .. } in partitions {
             match measured {
@@ -68,7 +68,7 @@ impl Lags {
     pub(super) fn add(&mut self, lags: &[TopicLag]) {
         for lag in lags {
             let total = self.totals.len();
-            self.totals.push((lag.group.clone(), lag.topic.clone(), Total::of(&lag.partitions)));
+            self.totals.push((lag.group.clone(), lag.topic.clone(), Total::from_partitions(&lag.partitions)));
             self.worst.extend(lag.partitions.iter().filter_map(|one| {
                 Some(Detail {
                     total,
@@ -163,7 +163,8 @@ mod tests {
     fn a_total_shows_what_is_unknown_as_missing() {
         let [caught_up, behind, undated] =
             [(0, Some(0)), (5, Some(900)), (7, None)].map(|lag| partition(true, Some(lag)));
-        let (silent, never) = (partition(true, None), partition(false, Some((40, Some(5_000)))));
+        let silent = partition(true, None);
+        let never = partition(false, Some((40, Some(5_000))));
         let all = Total {
             records: Some(12),
             millis: Some(900),
@@ -171,8 +172,8 @@ mod tests {
             uncommitted_records: 40,
             unmeasured_partitions: 2,
         };
-        assert_eq!(Total::of(&[caught_up, behind, undated, silent, never]), all);
-        assert_eq!(Total::of(&[caught_up, undated]).millis, None);
-        assert_eq!(Total::of(&[silent]), Total { unmeasured_partitions: 1, ..Total::default() });
+        assert_eq!(Total::from_partitions(&[caught_up, behind, undated, silent, never]), all);
+        assert_eq!(Total::from_partitions(&[caught_up, undated]).millis, None);
+        assert_eq!(Total::from_partitions(&[silent]), Total { unmeasured_partitions: 1, ..Total::default() });
     }
 }

@@ -165,7 +165,8 @@ fn write_led(broker: &Broker, led: &[PartitionHandle], samples: &mut Samples<'_,
     ] {
         samples.gauges(name, help, rows().map(|(labels, replica)| (labels, value(replica))))?;
     }
-    let (image, me) = (broker.replicas().image(), broker.replicas().node_id());
+    let image = broker.replicas().image();
+    let me = broker.replicas().node_id();
     let is_preferred = rows().filter_map(|(labels, replica)| {
         let known = image.topics.partition(replica.topic_id(), replica.partition().partition)?;
         Some((labels, u64::from(known.replicas.first() == Some(&me))))

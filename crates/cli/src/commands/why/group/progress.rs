@@ -69,7 +69,8 @@ pub(super) fn deleted_unread(group: &GroupDescription, lags: &[PartitionLag]) ->
     overtaken.sort_by_key(|lag| std::cmp::Reverse(lag.deleted_unread()));
     let topic = &overtaken.first()?.partition.topic;
     let line = |lag: &&PartitionLag| {
-        let (committed, start) = (lag.committed.as_ref()?.offset, lag.log_start?);
+        let committed = lag.committed.as_ref()?.offset;
+        let start = lag.log_start?;
         Some(format!("{}: the group is at offset {committed}, but the log starts at {start}", lag.partition))
     };
     let partitions = overtaken.iter().filter(|lag| lag.partition.topic == *topic);
