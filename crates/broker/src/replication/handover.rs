@@ -1,6 +1,6 @@
 //! Keeps the records that a live leader has acknowledged with `acks=1` when its leadership moves.
 //!
-//! The leader and its successor both delay the metadata with the election until the successor has fetched these records.
+//! The leader and its successor both delay the metadata with the election until the successor has flushed these records.
 //! To the replication protocol that is only late metadata, so safety does not depend on it. Brokers without `acks=1`
 //! producers skip this.
 
@@ -23,8 +23,8 @@ use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
 
-/// All later metadata waits too, so the successor gets no longer to catch up.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// A follower of a broker with a slow disk is seconds behind. All later metadata waits too, so it gets no longer.
+const TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A partition that this broker leads, and for which another leader is elected.
@@ -50,7 +50,7 @@ pub(crate) async fn drain(mut left: Vec<Outgoing>) {
         }
     };
     if timeout(TIMEOUT, draining).await.is_err() {
-        tracing::info!("leadership moves before the new leader has fsynced all records with acks=1");
+        tracing::warn!("leadership moves before the new leader has fsynced all records with acks=1");
     }
 }
 
@@ -82,7 +82,7 @@ impl Handovers {
         }
         let changes = delta.local_changes(me);
         let kept = changes.leaders.iter().chain(&changes.followers).map(|one| (one.topic, one.partition));
-        let mut outgoing = Vec::new();
+        let mut outgoing: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut incoming: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (topic, index) in kept.chain(changes.deletes.iter().map(|one| (one.topic, one.partition))) {
             let Some(new) = image.topics.partition(topic, index) else { continue };
@@ -90,7 +90,7 @@ impl Handovers {
             match (old.filter(|id| leaders.contains(id) && old != new.leader), new.leader) {
                 (Some(leader), Some(successor)) if leader == me => {
                     let partition = self.replicas.partition(topic, index);
-                    outgoing.extend(partition.map(|partition| Outgoing {
+                    outgoing.entry(successor).or_default().extend(partition.map(|partition| Outgoing {
                         partition,
                         successor,
                         epoch: new.leader_epoch,
@@ -106,8 +106,19 @@ impl Handovers {
                 _ => {}
             }
         }
-        let calls = incoming.into_iter().map(|(leader, partitions)| self.call(leader, partitions));
-        tokio::join!(drain(outgoing), join_all(calls));
+        let drains = outgoing.into_iter().map(|(successor, left)| self.while_linked(successor, drain(left)));
+        let calls =
+            incoming.into_iter().map(|(leader, elected)| self.while_linked(leader, self.call(leader, elected)));
+        tokio::join!(join_all(drains), join_all(calls));
+    }
+
+    /// No record can pass a dead link, and the metadata that fences its other end must not wait.
+    async fn while_linked<T>(&self, peer: BrokerId, work: impl Future<Output = T>) {
+        tokio::select! {
+            biased;
+            _ = work => {}
+            () = self.peers.links.died(peer) => {}
+        }
     }
 
     /// After an error, the successor leads with the records that it has.
