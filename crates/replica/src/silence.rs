@@ -7,5 +7,7 @@
 
 mod busyness;
 mod detector;
+mod ring;
 
 pub use detector::{Action, Isolation, PeerId, PingResponse, SilenceDetector};
+pub use ring::{RingMember, watched_by};

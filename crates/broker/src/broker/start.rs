@@ -32,7 +32,7 @@ use crate::metadata::{ImageStore, LoaderFault, MetadataCache, MetadataLoader, Me
 use crate::metrics::BrokerMetrics;
 use crate::partition::{PartitionContext, SessionLease};
 use crate::peers::BrokerPeers;
-use crate::peers::links::PeerLinks;
+use crate::peers::links::{PartnerCounter, PeerLinks};
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::{MetadataPeers, ReplicaFetchers};
 use crate::replication::handover::Handovers;
@@ -104,6 +104,7 @@ impl StartingBroker {
         let links =
             Links { identity, clock, controller, metadata, replicas, peer_links: PeerLinks::default() };
         let loader = MetadataLoader::new(links.controller.clone(), Arc::clone(&links.metadata))
+            .with_publisher(PartnerCounter { me: options.config.node_id, links: links.peer_links.clone() })
             .with_publisher(Handovers { replicas: Arc::clone(&links.replicas), peers: links.peers(&options) })
             .with_publisher(Arc::clone(&links.replicas))
             .with_store(Arc::clone(&store));

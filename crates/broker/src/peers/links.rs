@@ -1,4 +1,4 @@
-//! Finds out which of the active brokers this one cannot reach, and why.
+//! Tracks which brokers this one cannot reach, and why. `silence.rs` sends the pings.
 //!
 //! A cut between two brokers fences neither, since the controller hears both. So each of them acts by itself:
 //! its leaders stop waiting for followers on the other one, calls about transactions go by way of a third
@@ -8,24 +8,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
-use klamm_pb::replication::v1 as pb;
-use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
-use klamm_rpc::{RpcError, TrafficClass};
-use klamm_types::{Alarm, AlarmCode, BrokerEpoch, BrokerId, ResponseTimes, Timestamp};
+use futures_util::future::BoxFuture;
+use klamm_metadata::{MetadataDelta, MetadataImage, PartitionRegistration};
+use klamm_replica::silence::PeerId;
+use klamm_rpc::TrafficClass;
+use klamm_types::{Alarm, AlarmCode, BrokerId, ResponseTimes, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
-use crate::Clock;
 use crate::blocking::run_blocking;
-use crate::partition::{PartitionHandle, SessionLease};
+use crate::metadata::MetadataPublisher;
 use crate::peers::BrokerPeers;
+use crate::replica_manager::ReplicaManager;
 use crate::scan_pause::pause_for;
 
-/// The time between two pings of a broker.
-const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest time between two pings of a broker that this one works with.
+const PING_INTERVAL_MS: i64 = 500;
+/// A broker is pinged for this long after the last call to it.
+const CALL_MEMORY_MS: i64 = 60_000;
+/// How often the replicas may learn of a dead link.
+const INFORM_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a ping may take on a short link without losses.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A link is dead when its pings have failed for this long.
@@ -35,8 +38,6 @@ const DEAD_AFTER_MS: i64 = 1_000;
 const ALARM_AFTER_MS: i64 = 2_000;
 /// The most errors that an alarm names.
 const ERRORS_MAX: usize = 3;
-/// A timeout that is noticed later than this shows that this process was paused.
-const TIMEOUT_SLACK: Duration = Duration::from_millis(200);
 
 /// A link on which pings fail.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,21 +52,39 @@ struct DeadLink {
 #[derive(Clone, Default, Debug)]
 pub struct PeerLinks {
     dead: watch::Sender<BTreeMap<BrokerId, DeadLink>>,
-    needing_hand_over: Arc<Mutex<BTreeSet<BrokerId>>>,
+    contacts: Arc<Mutex<Contacts>>,
+}
+
+#[derive(Default, Debug)]
+struct Contacts {
+    /// How many partitions this broker shares with each of its *partners*.
+    partners: BTreeMap<BrokerId, usize>,
+    /// The brokers that were called since the last tick.
+    called: BTreeSet<BrokerId>,
+    /// The pinged brokers that have acknowledged no record before it was replicated.
+    without_hand_over: BTreeSet<BrokerId>,
 }
 
 impl PeerLinks {
-    /// The brokers that have acknowledged records before they were replicated.
-    pub(crate) fn needing_hand_over(&self) -> BTreeSet<BrokerId> {
-        self.needing_hand_over.lock().clone()
+    /// The brokers that have a replica of one of this broker's partitions.
+    pub(crate) fn partners(&self) -> Vec<BrokerId> {
+        self.contacts.lock().partners.keys().copied().collect()
     }
 
+    /// Whether `broker` may have acknowledged records before they were replicated.
+    pub(crate) fn may_need_hand_over(&self, broker: BrokerId) -> bool {
+        !self.contacts.lock().without_hand_over.contains(&broker)
+    }
+
+    /// A broker that is asked about is pinged from then on.
     pub fn is_dead(&self, broker: BrokerId) -> bool {
+        self.contacts.lock().called.insert(broker);
         self.dead.borrow().contains_key(&broker)
     }
 
     /// Waits until the link to `broker` is dead.
     pub async fn died(&self, broker: BrokerId) {
+        self.contacts.lock().called.insert(broker);
         // It cannot fail while `self` has the sender.
         drop(self.dead.subscribe().wait_for(|dead| dead.contains_key(&broker)).await);
     }
@@ -77,9 +96,47 @@ impl PeerLinks {
     }
 }
 
+/// Keeps the partners of the broker `me` current.
+#[derive(Debug)]
+pub(crate) struct PartnerCounter {
+    pub(crate) me: BrokerId,
+    pub(crate) links: PeerLinks,
+}
+
+impl PartnerCounter {
+    fn count(&self, delta: &MetadataDelta) {
+        let mut changes: BTreeMap<BrokerId, isize> = BTreeMap::new();
+        let mut count = |partition: &PartitionRegistration, sign| {
+            if partition.replicas.contains(&self.me) {
+                let others = partition.replicas.iter().filter(|broker| **broker != self.me);
+                others.for_each(|broker| *changes.entry(*broker).or_default() += sign);
+            }
+        };
+        delta.deleted_topics().flat_map(|topic| topic.partitions()).for_each(|(_, old)| count(old, -1));
+        for step in delta.changed_partitions() {
+            step.old.into_iter().for_each(|old| count(old, -1));
+            count(step.new, 1);
+        }
+        let partners = &mut self.links.contacts.lock().partners;
+        for (broker, change) in changes {
+            match partners.get(&broker).copied().unwrap_or(0).saturating_add_signed(change) {
+                0 => partners.remove(&broker),
+                shared => partners.insert(broker, shared),
+            };
+        }
+    }
+}
+
+impl MetadataPublisher for PartnerCounter {
+    fn publish<'a>(&'a mut self, delta: &'a Arc<MetadataDelta>, _: &'a Arc<MetadataImage>) -> BoxFuture<'a, ()> {
+        Box::pin(async { self.count(delta) })
+    }
+}
+
 /// What the pings of one broker have shown.
 #[derive(Default, Debug)]
 struct LinkState {
+    last_ping: Option<Timestamp>,
     is_ping_pending: bool,
     times: ResponseTimes,
     failing_since: Option<Timestamp>,
@@ -108,18 +165,11 @@ impl LinkState {
         self.dead = (failed_for >= DEAD_AFTER_MS).then_some(DeadLink { since, alarm });
     }
 
-    /// The time until the link is dead, if a ping has failed and no later one succeeds.
-    fn dies_in(&self, now: Timestamp) -> Option<Duration> {
-        let since = self.failing_since.filter(|_| self.dead.is_none())?;
-        Some(Duration::from_millis(u64::try_from(DEAD_AFTER_MS - now.millis_since(since)).unwrap_or(0)))
-    }
-
     /// Marks the link dead `DEAD_AFTER_MS` after the first failed ping was sent, without waiting for another
     /// ping to fail.
     fn on_time(&mut self, now: Timestamp) {
-        if self.dies_in(now) == Some(Duration::ZERO) {
-            self.dead = self.failing_since.map(|since| DeadLink { since, alarm: None });
-        }
+        let since = self.failing_since.filter(|since| now.millis_since(*since) >= DEAD_AFTER_MS);
+        self.dead = self.dead.take().or(since.map(|since| DeadLink { since, alarm: None }));
     }
 
     fn alarm(&self) -> Option<&str> {
@@ -127,98 +177,77 @@ impl LinkState {
     }
 }
 
-/// The task that pings all active brokers.
-pub(crate) struct LinkMonitor {
-    pub(crate) brokers: BrokerPeers,
-    pub(crate) clock: Clock,
-    pub(crate) lease: SessionLease,
-    /// Returns the replicas of this broker.
-    pub(crate) partitions: Arc<dyn Fn() -> Vec<PartitionHandle> + Send + Sync>,
-    /// `klamm.broker.silence.timeout.ms`: how long pings must fail before the replicas learn of a dead link.
-    /// With `None` they never do, and followers leave in-sync sets only after `replica.lag.time.max.ms`.
-    pub(crate) silence_timeout_ms: Option<u32>,
+/// The end of one ping.
+pub(super) enum PingOutcome {
+    Responded { took: Duration, needs_hand_over: bool },
+    Failed { target: String, error: String },
+    /// This process was paused meanwhile.
+    Unknown,
 }
 
-impl LinkMonitor {
-    /// Runs until it is dropped.
-    pub(crate) async fn run(&self) {
-        tokio::join!(self.ping_all(), self.inform_replicas());
+/// The links to the brokers that this one watches, shares a partition with, or has recently called.
+pub(super) struct LinkTable {
+    brokers: BrokerPeers,
+    links: BTreeMap<PeerId, LinkState>,
+    called_at: BTreeMap<BrokerId, Timestamp>,
+}
+
+impl LinkTable {
+    pub(super) fn new(brokers: BrokerPeers) -> Self {
+        Self { brokers, links: BTreeMap::new(), called_at: BTreeMap::new() }
     }
 
-    async fn ping_all(&self) {
-        let mut links: BTreeMap<(BrokerId, BrokerEpoch), LinkState> = BTreeMap::new();
-        let mut pings = FuturesUnordered::new();
-        let mut ticks = tokio::time::interval(PING_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            let applied = self.brokers.metadata.applied_offset();
-            let active = self.brokers.other_active();
-            links.retain(|peer, _| active.contains(peer));
-            let dead = links.iter().filter_map(|(peer, link)| Some((peer.0, link.dead.clone()?))).collect();
-            self.brokers.links.dead.send_if_modified(|was| std::mem::replace(was, dead) != *was);
-            let next_death = links.values().filter_map(|link| link.dies_in(self.clock.now())).min();
-            tokio::select! {
-                biased;
-                Some((peer, sent, result)) = pings.next() => {
-                    if let Some(link) = links.get_mut(&peer) {
-                        self.on_result(peer.0, link, sent, result);
-                    }
-                }
-                () = tokio::time::sleep(next_death.unwrap_or_default()), if next_death.is_some() => {
-                    links.values_mut().for_each(|link| link.on_time(self.clock.now()));
-                }
-                _ = self.brokers.metadata.applied_past(applied), if active.is_empty() => {}
-                _ = ticks.tick(), if !active.is_empty() => {
-                    for &peer in &active {
-                        let link = links.entry(peer).or_default();
-                        if !std::mem::replace(&mut link.is_ping_pending, true) {
-                            pings.push(self.ping(peer, link.times.clone()));
-                        }
-                    }
-                }
+    /// Publishes the dead links, and returns the brokers whose last ping is too long ago.
+    pub(super) fn tick(&mut self, now: Timestamp, image: &MetadataImage, watched: &[PeerId]) -> Vec<PeerId> {
+        let mut contacts = self.brokers.links.contacts.lock();
+        self.called_at.extend(std::mem::take(&mut contacts.called).into_iter().map(|broker| (broker, now)));
+        self.called_at.retain(|_, at| now.millis_since(*at) < CALL_MEMORY_MS);
+        let others = contacts.partners.keys().chain(self.called_at.keys());
+        let active = others.filter_map(|id| image.cluster.broker(*id)).filter(|broker| broker.is_active());
+        let wanted: BTreeSet<_> = active.map(|it| (it.id, it.epoch)).chain(watched.iter().copied()).collect();
+        for ((broker, _), _) in self.links.extract_if(.., |peer, _| !wanted.contains(peer)) {
+            contacts.without_hand_over.remove(&broker);
+            if let Some(address) = self.brokers.address(broker) {
+                self.brokers.channels.forget(&address, TrafficClass::Liveness);
             }
         }
+        drop(contacts);
+        let mut due = Vec::new();
+        for peer in wanted {
+            let link = self.links.entry(peer).or_default();
+            link.on_time(now);
+            let is_due = link.last_ping.is_none_or(|last| now.millis_since(last) >= PING_INTERVAL_MS);
+            due.extend((is_due && !link.is_ping_pending).then_some(peer));
+        }
+        let dead = self.links.iter().filter_map(|(peer, link)| Some((peer.0, link.dead.clone()?))).collect();
+        self.brokers.links.dead.send_if_modified(|was| std::mem::replace(was, dead) != *was);
+        due
     }
 
-    /// Returns when the ping was sent, and how long it took. There is no result if this process was paused
-    /// meanwhile.
-    async fn ping(
-        &self,
-        peer: (BrokerId, BrokerEpoch),
-        times: ResponseTimes,
-    ) -> ((BrokerId, BrokerEpoch), Timestamp, Option<Result<Duration, RpcError>>) {
-        let sent = self.clock.now();
-        let begin = Instant::now();
-        let timeout = times.patience(PING_TIMEOUT);
-        let result = match ping(&self.brokers, peer.0, times.hedge_interval(), timeout).await {
-            // A broker of an older version does not know the call.
-            Ok(_) | Err(RpcError::Unsupported { .. }) => Ok(begin.elapsed()),
-            Err(error) => Err(error),
-        };
-        (peer, sent, (begin.elapsed() <= timeout + TIMEOUT_SLACK).then_some(result))
+    /// Returns when to repeat the ping on a new connection, and when to give it up.
+    pub(super) fn on_sent(&mut self, peer: PeerId, now: Timestamp) -> (Duration, Duration) {
+        let link = self.links.entry(peer).or_default();
+        link.last_ping = Some(now);
+        link.is_ping_pending = true;
+        (link.times.hedge_interval(), link.times.patience(PING_TIMEOUT))
     }
 
-    fn on_result(
-        &self,
-        broker: BrokerId,
-        link: &mut LinkState,
-        sent: Timestamp,
-        result: Option<Result<Duration, RpcError>>,
-    ) {
+    pub(super) fn on_outcome(&mut self, peer: PeerId, sent: Timestamp, now: Timestamp, outcome: PingOutcome) {
+        let Some(link) = self.links.get_mut(&peer) else { return };
+        let broker = peer.0;
         link.is_ping_pending = false;
         let had_alarm = link.alarm().is_some();
-        match result {
-            Some(Ok(took)) => link.on_response(took),
-            Some(Err(error)) => {
-                let address = self.brokers.address(broker).map(|at| format!(" at {at}")).unwrap_or_default();
-                link.on_failure(
-                    sent,
-                    self.clock.now(),
-                    &format!("broker {broker}{address}"),
-                    error.to_string(),
-                );
+        match outcome {
+            PingOutcome::Responded { took, needs_hand_over } => {
+                link.on_response(took);
+                let without = &mut self.brokers.links.contacts.lock().without_hand_over;
+                match needs_hand_over {
+                    true => without.remove(&broker),
+                    false => without.insert(broker),
+                };
             }
-            None => {}
+            PingOutcome::Failed { target, error } => link.on_failure(sent, now, &target, error),
+            PingOutcome::Unknown => {}
         }
         match (had_alarm, link.alarm()) {
             (false, Some(reason)) => tracing::warn!(%broker, reason, "cannot reach an active broker"),
@@ -226,72 +255,45 @@ impl LinkMonitor {
             _ => {}
         }
     }
-
-    /// Passes the dead links on to the replicas, and repeats that for those that are created later.
-    async fn inform_replicas(&self) {
-        let Some(timeout_ms) = self.silence_timeout_ms else { return };
-        let mut dead = self.brokers.links.dead.subscribe();
-        let mut informed = BTreeSet::new();
-        let mut repeat_at = Instant::now();
-        loop {
-            let now = self.clock.now();
-            let renewed_at = self.lease.renewed_at();
-            // A broker that the controller does not answer may be the one that is cut off. If it shrank its
-            // in-sync sets to itself, no other replica could take over.
-            let counts = |link: &DeadLink| {
-                renewed_at >= link.since && now.millis_since(link.since) >= i64::from(timeout_ms)
-            };
-            let links = dead.borrow_and_update().clone();
-            let unreachable: BTreeSet<_> =
-                links.iter().filter(|(_, link)| counts(link)).map(|(broker, _)| *broker).collect();
-            if unreachable != informed || !unreachable.is_empty() && Instant::now() >= repeat_at {
-                informed.clone_from(&unreachable);
-                let partitions = Arc::clone(&self.partitions);
-                // A partition may be locked by a write that waits for its disk.
-                let inform = move || {
-                    let partitions = partitions();
-                    partitions.iter().for_each(|it| it.set_unreachable(&unreachable));
-                    partitions.len()
-                };
-                match run_blocking(inform).await {
-                    Ok(count) => repeat_at = Instant::now() + pause_for(count),
-                    Err(error) => tracing::error!(%error, "cannot pass dead links on to the replicas"),
-                }
-            }
-            tokio::select! {
-                _ = dead.changed() => {}
-                () = tokio::time::sleep(PING_INTERVAL / 2), if !links.is_empty() => {}
-            }
-        }
-    }
 }
 
-pub(crate) async fn ping(
-    brokers: &BrokerPeers,
-    broker: BrokerId,
-    hedge_interval: Duration,
-    timeout: Duration,
-) -> Result<pb::PingResponse, RpcError> {
-    let BrokerPeers { identity, channels, listener, .. } = brokers;
-    let no_listener = || RpcError::Unreachable { reason: format!("it has no listener {listener}") };
-    let address = brokers.address(broker).ok_or_else(no_listener)?;
-    let call = |channel| {
-        let cluster_id = identity.cluster_id().to_owned();
-        let request = pb::PingRequest { cluster_id, from_broker: identity.node_id().0 };
-        async move { ReplicationClient::new(channel).ping(request).await }
-    };
-    let pinging = channels.call_hedged(&address, TrafficClass::Liveness, hedge_interval, call);
-    let Ok(response) = tokio::time::timeout(timeout, pinging).await else {
-        channels.on_timeout(&address, TrafficClass::Liveness);
-        return Err(RpcError::TimedOut);
-    };
-    let response = response?;
-    let mut needing = brokers.links.needing_hand_over.lock();
-    match response.needs_hand_over {
-        true => needing.insert(broker),
-        false => needing.remove(&broker),
-    };
-    Ok(response)
+/// Passes the links that have been dead for `timeout_ms` on to the replicas, and repeats that for those that are
+/// created later. Runs until it is dropped.
+pub(crate) async fn inform_replicas(links: PeerLinks, replicas: Arc<ReplicaManager>, timeout_ms: u32) {
+    let clock = replicas.context.clock;
+    let lease = replicas.context.lease.clone();
+    let mut dead = links.dead.subscribe();
+    let mut informed = BTreeSet::new();
+    let mut repeat_at = Instant::now();
+    loop {
+        let now = clock.now();
+        let renewed_at = lease.renewed_at();
+        // A broker that the controller does not answer may be the one that is cut off. If it shrank its
+        // in-sync sets to itself, no other replica could take over.
+        let counts =
+            |link: &DeadLink| renewed_at >= link.since && now.millis_since(link.since) >= i64::from(timeout_ms);
+        let links = dead.borrow_and_update().clone();
+        let unreachable: BTreeSet<_> =
+            links.iter().filter(|(_, link)| counts(link)).map(|(broker, _)| *broker).collect();
+        if unreachable != informed || !unreachable.is_empty() && Instant::now() >= repeat_at {
+            informed.clone_from(&unreachable);
+            let replicas = Arc::clone(&replicas);
+            // A partition may be locked by a write that waits for its disk.
+            let inform = move || {
+                let partitions = replicas.partitions();
+                partitions.iter().for_each(|it| it.set_unreachable(&unreachable));
+                partitions.len()
+            };
+            match run_blocking(inform).await {
+                Ok(count) => repeat_at = Instant::now() + pause_for(count),
+                Err(error) => tracing::error!(%error, "cannot pass dead links on to the replicas"),
+            }
+        }
+        tokio::select! {
+            _ = dead.changed() => {}
+            () = tokio::time::sleep(INFORM_INTERVAL), if !links.is_empty() => {}
+        }
+    }
 }
 
 #[cfg(test)]
@@ -319,12 +321,10 @@ mod tests {
     #[test]
     fn a_link_dies_in_time_while_the_next_ping_is_pending() {
         let mut link = LinkState::default();
-        assert_eq!(link.dies_in(Timestamp(0)), None);
         link.on_failure(Timestamp(0), Timestamp(700), "broker 2", "the connection broke".into());
         link.on_time(Timestamp(999));
-        assert_eq!(link.dies_in(Timestamp(999)), Some(Duration::from_millis(1)));
+        assert_eq!(link.dead, None);
         link.on_time(Timestamp(1_000));
         assert_eq!(link.dead, Some(DeadLink { since: Timestamp(0), alarm: None }));
-        assert_eq!(link.dies_in(Timestamp(1_000)), None);
     }
 }

@@ -1,9 +1,9 @@
-//! Detects brokers that stand still or are cut off, long before their sessions expire.
+//! Pings other brokers, to detect those that stand still or are cut off long before their sessions expire.
 //!
-//! Each broker pings a few others. It reports one that does not respond, and the controller fences that one
+//! Each broker watches a few others closely. It reports one that does not respond, and the controller fences that one
 //! if it misses its heartbeats too. A broker that may have been fenced in this way stops leading by itself:
 //! if it was paused for the silence timeout, or if neither the others nor a controller respond. The rules are in
-//! [`klamm_replica::silence`].
+//! [`klamm_replica::silence`]. The same pings, and rarer ones to the brokers that it works with, show dead links.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +13,10 @@ use futures_util::future::join_all;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::{DeathEvidence, ReportDeathRequest};
 use klamm_pb::replication::v1 as pb;
-use klamm_replica::silence::{Action, PeerId, PingResponse, SilenceDetector};
-use klamm_rpc::{NodeAddress, RpcError, jittered};
-use klamm_types::{Backoff, BrokerId};
+use klamm_replica::silence::{Action, PeerId, PingResponse, RingMember, SilenceDetector, watched_by};
+use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
+use klamm_rpc::{NodeAddress, RpcError, TrafficClass, jittered};
+use klamm_types::{Backoff, BrokerId, Timestamp};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -26,12 +27,14 @@ use crate::controller::client::ControllerClient;
 use crate::controller::lifecycle::BrokerLifecycle;
 use crate::partition::SessionLease;
 use crate::peers::BrokerPeers;
-use crate::peers::links::ping;
+use crate::peers::links::{LinkTable, PingOutcome};
 
 pub use klamm_replica::silence::Isolation;
 
-/// How many brokers each one pings, so that the cost per broker does not grow with the cluster.
-const PEERS_MAX: usize = 4;
+/// The time between two ticks if silent brokers are not reported.
+const LINKS_TICK_MS: i64 = 250;
+/// A timeout that is noticed later than this shows that this process was paused.
+const TIMEOUT_SLACK: Duration = Duration::from_millis(200);
 /// The pauses between the reports to a controller. A controller that takes over needs the report
 /// at once. The pause grows with the age of the report: the controller probably still hears the broker.
 const REPORT_PAUSES: Backoff =
@@ -48,32 +51,36 @@ pub(crate) struct SilenceWatch {
     pub(crate) own_response: watch::Sender<pb::PingResponse>,
 }
 
-/// The calls in progress. Dropping them ends them.
-#[derive(Default)]
+/// A ping that has ended.
+struct Pinged {
+    peer: PeerId,
+    /// Whether the detector has asked for it.
+    is_watch: bool,
+    sent: Timestamp,
+    took: Duration,
+    was_paused: bool,
+    result: Result<pb::PingResponse, RpcError>,
+}
+
+/// The links, and the calls in progress. Dropping them ends the calls.
 struct Calls {
-    /// Each yields the peer's response and the time that it took, or nothing after an error.
-    pings: JoinSet<(PeerId, Option<(pb::PingResponse, Duration)>)>,
+    links: LinkTable,
+    pings: JoinSet<Pinged>,
     reports: BTreeMap<PeerId, DropGuard>,
 }
 
 impl SilenceWatch {
     /// Runs until it is dropped. It must share its runtime with the heartbeats, so that it stalls when they
-    /// do.
-    pub(crate) async fn run(self, timeout_ms: u32) {
-        let mut detector = SilenceDetector::new(timeout_ms);
-        let mut calls = Calls::default();
+    /// do. Without `timeout_ms`, it only tracks the links.
+    pub(crate) async fn run(self, timeout_ms: Option<u32>) {
+        let mut detector = timeout_ms.map(SilenceDetector::new);
+        let links = LinkTable::new(self.brokers.clone());
+        let mut calls = Calls { links, pings: JoinSet::new(), reports: BTreeMap::new() };
         loop {
             // Responses are collected here, which saves a wake-up for each.
             while let Some(ended) = calls.pings.try_join_next() {
                 match ended {
-                    Ok((peer, Some((response, took)))) => {
-                        let pb::PingResponse { silence_timeout_ms, is_busy, .. } = response;
-                        if silence_timeout_ms > 0 && !detector.may_report(peer) {
-                            tracing::debug!(broker = %peer.0, "broker responds to pings; it is reported if it stops");
-                        }
-                        detector.on_response(peer, PingResponse { silence_timeout_ms, is_busy }, took);
-                    }
-                    Ok((peer, None)) => detector.on_error(peer, self.clock.now()),
+                    Ok(pinged) => self.on_pinged(pinged, detector.as_mut(), &mut calls.links),
                     // The panic is passed on, because the peer of a lost ping would never be pinged again.
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     // A ping is cancelled only when the runtime shuts down.
@@ -81,24 +88,85 @@ impl SilenceWatch {
                 }
             }
             let applied = self.brokers.metadata.applied_offset();
-            let watched = peers(&self.brokers.metadata.image(), self.brokers.identity.node_id());
+            let image = self.brokers.metadata.image();
+            let watched = watched(&image, self.brokers.identity.node_id());
             let now = self.clock.now();
-            detector.on_renewed(self.lease.renewed_at());
-            for action in detector.tick(now, &watched) {
-                self.carry_out(action, &detector, &mut calls);
+            let next_tick = match &mut detector {
+                Some(detector) => self.tick(detector, now, &watched, &mut calls),
+                None => (!watched.is_empty()).then(|| now.plus_millis(LINKS_TICK_MS)),
+            };
+            for peer in calls.links.tick(now, &image, &watched) {
+                self.send_ping(peer, None, &mut calls);
             }
-            self.lease.limit(detector.lease_limit());
-            self.publish_own_state(&detector);
-            self.lifecycle.set_hears_no_peer(detector.hears_no_peer(now));
-            calls.reports.retain(|peer, _| detector.is_silent(*peer));
-            // If a controller has renewed the lease, then it is the others that are cut off.
-            let isolation = if self.lease.until() <= now { detector.isolation(now) } else { Isolation::None };
-            self.isolation.send_if_modified(|was| std::mem::replace(was, isolation) != isolation);
-            match detector.next_tick() {
+            match next_tick {
                 Some(at) => tokio::time::sleep_until(self.clock.instant(at)).await,
                 None => _ = self.brokers.metadata.applied_past(applied).await,
             }
         }
+    }
+
+    /// Returns the time of the next tick.
+    fn tick(
+        &self,
+        detector: &mut SilenceDetector,
+        now: Timestamp,
+        watched: &[PeerId],
+        calls: &mut Calls,
+    ) -> Option<Timestamp> {
+        detector.on_renewed(self.lease.renewed_at());
+        for action in detector.tick(now, watched) {
+            self.carry_out(action, detector, calls);
+        }
+        self.lease.limit(detector.lease_limit());
+        self.publish_own_state(detector);
+        self.lifecycle.set_hears_no_peer(detector.hears_no_peer(now));
+        calls.reports.retain(|peer, _| detector.is_silent(*peer));
+        // If a controller has renewed the lease, then it is the others that are cut off.
+        let isolation = if self.lease.until() <= now { detector.isolation(now) } else { Isolation::None };
+        self.isolation.send_if_modified(|was| std::mem::replace(was, isolation) != isolation);
+        detector.next_tick()
+    }
+
+    /// `of_detector` has the timeouts of a ping that the detector asks for.
+    fn send_ping(&self, peer: PeerId, of_detector: Option<(Duration, Duration)>, calls: &mut Calls) {
+        let brokers = self.brokers.clone();
+        let sent = self.clock.now();
+        let of_link = calls.links.on_sent(peer, sent);
+        let (hedge_interval, timeout) = of_detector.unwrap_or(of_link);
+        calls.pings.spawn(async move {
+            let begin = Instant::now();
+            let result = ping(&brokers, peer.0, hedge_interval, timeout).await;
+            let took = begin.elapsed();
+            let was_paused = took > timeout + TIMEOUT_SLACK;
+            Pinged { peer, is_watch: of_detector.is_some(), sent, took, was_paused, result }
+        });
+    }
+
+    fn on_pinged(&self, pinged: Pinged, detector: Option<&mut SilenceDetector>, links: &mut LinkTable) {
+        let Pinged { peer, is_watch, sent, took, was_paused, result } = pinged;
+        let broker = peer.0;
+        let now = self.clock.now();
+        match (detector.filter(|_| is_watch), &result) {
+            (Some(detector), &Ok(pb::PingResponse { silence_timeout_ms, is_busy, .. })) => {
+                if silence_timeout_ms > 0 && !detector.may_report(peer) {
+                    tracing::debug!(%broker, "broker responds to pings; it is reported if it stops");
+                }
+                detector.on_response(peer, PingResponse { silence_timeout_ms, is_busy }, took);
+            }
+            (Some(detector), Err(_)) => detector.on_error(peer, now),
+            (None, _) => {}
+        }
+        let outcome = match result {
+            _ if was_paused => PingOutcome::Unknown,
+            Ok(response) => PingOutcome::Responded { took, needs_hand_over: response.needs_hand_over },
+            // A broker of an older version does not know the call.
+            Err(RpcError::Unsupported { .. }) => PingOutcome::Responded { took, needs_hand_over: false },
+            Err(error) => {
+                let address = self.brokers.address(broker).map(|at| format!(" at {at}")).unwrap_or_default();
+                PingOutcome::Failed { target: format!("broker {broker}{address}"), error: error.to_string() }
+            }
+        };
+        links.on_outcome(peer, sent, now, outcome);
     }
 
     fn publish_own_state(&self, detector: &SilenceDetector) {
@@ -120,15 +188,7 @@ impl SilenceWatch {
 
     fn carry_out(&self, action: Action, detector: &SilenceDetector, calls: &mut Calls) {
         match action {
-            Action::Ping(peer) => {
-                let brokers = self.brokers.clone();
-                let (hedge_interval, timeout) = detector.ping_timeouts(peer);
-                calls.pings.spawn(async move {
-                    let begin = Instant::now();
-                    let result = ping(&brokers, peer.0, hedge_interval, timeout).await;
-                    (peer, result.ok().map(|response| (response, begin.elapsed())))
-                });
-            }
+            Action::Ping(peer) => self.send_ping(peer, Some(detector.ping_timeouts(peer)), calls),
             Action::Suspect((broker, epoch)) => self.brokers.metadata.suspect_silent(broker, epoch),
             Action::Report(peer) => {
                 tracing::warn!(broker = %peer.0, "broker does not respond to pings; reporting it to the controller");
@@ -153,11 +213,34 @@ impl SilenceWatch {
     }
 }
 
-/// The active brokers that follow `me` in the ring of ids.
-fn peers(image: &MetadataImage, me: BrokerId) -> Vec<PeerId> {
-    let active = || image.cluster.brokers().filter(|broker| broker.is_active());
-    let ring = active().filter(|broker| broker.id > me).chain(active().filter(|broker| broker.id < me));
-    ring.take(PEERS_MAX).map(|broker| (broker.id, broker.epoch)).collect()
+fn watched(image: &MetadataImage, me: BrokerId) -> Vec<PeerId> {
+    let members = image.cluster.brokers().map(|broker| RingMember {
+        id: (broker.id, broker.epoch),
+        rack: broker.rack.as_deref(),
+        is_active: broker.is_active(),
+    });
+    watched_by(me, members)
+}
+
+async fn ping(
+    brokers: &BrokerPeers,
+    broker: BrokerId,
+    hedge_interval: Duration,
+    timeout: Duration,
+) -> Result<pb::PingResponse, RpcError> {
+    let BrokerPeers { identity, channels, listener, .. } = brokers;
+    let no_listener = || RpcError::Unreachable { reason: format!("it has no listener {listener}") };
+    let address = brokers.address(broker).ok_or_else(no_listener)?;
+    let call = |channel| {
+        let cluster_id = identity.cluster_id().to_owned();
+        let request = pb::PingRequest { cluster_id, from_broker: identity.node_id().0 };
+        async move { ReplicationClient::new(channel).ping(request).await }
+    };
+    let pinging = channels.call_hedged(&address, TrafficClass::Liveness, hedge_interval, call);
+    tokio::time::timeout(timeout, pinging).await.unwrap_or_else(|_| {
+        channels.on_timeout(&address, TrafficClass::Liveness);
+        Err(RpcError::TimedOut)
+    })
 }
 
 /// Reports a silent broker again and again to all controllers, because the active controller may be on that

@@ -74,12 +74,13 @@ impl MetadataPublisher for Handovers {
 impl Handovers {
     async fn wait(&self, delta: &MetadataDelta, image: &MetadataImage) {
         let me = self.replicas.node_id();
-        let mut leaders = self.peers.links.needing_hand_over();
-        leaders.extend(self.replicas.needs_hand_over().then_some(me));
-        leaders.retain(|id| image.cluster.broker(*id).is_some_and(|broker| !broker.fenced));
-        if leaders.is_empty() {
-            return;
-        }
+        let needs_hand_over = |id: &BrokerId| {
+            let has_records = match *id == me {
+                true => self.replicas.needs_hand_over(),
+                false => self.peers.links.may_need_hand_over(*id),
+            };
+            has_records && image.cluster.broker(*id).is_some_and(|broker| !broker.fenced)
+        };
         let changes = delta.local_changes(me);
         let kept = changes.leaders.iter().chain(&changes.followers).map(|one| (one.topic, one.partition));
         let mut outgoing: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -87,7 +88,7 @@ impl Handovers {
         for (topic, index) in kept.chain(changes.deletes.iter().map(|one| (one.topic, one.partition))) {
             let Some(new) = image.topics.partition(topic, index) else { continue };
             let old = delta.base().topics.partition(topic, index).and_then(|old| old.leader);
-            match (old.filter(|id| leaders.contains(id) && old != new.leader), new.leader) {
+            match (old.filter(|id| old != new.leader && needs_hand_over(id)), new.leader) {
                 (Some(leader), Some(successor)) if leader == me => {
                     let partition = self.replicas.partition(topic, index);
                     outgoing.entry(successor).or_default().extend(partition.map(|partition| Outgoing {

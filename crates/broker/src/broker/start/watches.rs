@@ -10,7 +10,7 @@ use super::Links;
 use crate::broker::BrokerOptions;
 use crate::controller::lifecycle::{BrokerLifecycle, ConfirmationTask};
 use crate::partition::SessionLease;
-use crate::peers::links::LinkMonitor;
+use crate::peers::links::inform_replicas;
 use crate::peers::silence::{Isolation, SilenceWatch};
 use crate::replication::service::ReplicaService;
 use crate::storage::disk_watch::DiskWatch;
@@ -26,15 +26,10 @@ impl Links {
     ) {
         let brokers = self.peers(options);
         let clock = self.clock;
-        let replicas = Arc::clone(&self.replicas);
-        let monitor = LinkMonitor {
-            brokers: brokers.clone(),
-            clock,
-            lease: lease.clone(),
-            partitions: Arc::new(move || replicas.partitions()),
-            silence_timeout_ms: options.silence_timeout_ms,
-        };
-        tasks.spawn_on(essential("the link monitor", async move { monitor.run().await }), &options.liveness);
+        if let Some(timeout_ms) = options.silence_timeout_ms {
+            let informing = inform_replicas(self.peer_links.clone(), Arc::clone(&self.replicas), timeout_ms);
+            tasks.spawn_on(essential("the link monitor", informing), &options.liveness);
+        }
         let confirmations =
             ConfirmationTask { brokers, clock, lease: lease.clone(), lifecycle: lifecycle.clone() };
         let confirming = async move { confirmations.run().await };
@@ -58,9 +53,7 @@ impl Links {
             isolation,
             own_response: service.ping_response(),
         };
-        if let Some(timeout_ms) = options.silence_timeout_ms {
-            tasks.spawn_on(essential("the silence watch", watch.run(timeout_ms)), &options.liveness);
-        }
+        tasks.spawn_on(essential("the silence watch", watch.run(options.silence_timeout_ms)), &options.liveness);
         receiver
     }
 

@@ -1,4 +1,4 @@
-//! Asks the other brokers for their leader epochs while no controller answers, so that leaders go on serving.
+//! Asks the brokers that share partitions with this one for their leader epochs while no controller answers, so that leaders go on serving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,9 +72,8 @@ impl ConfirmationTask {
                     answers.insert(broker, answer);
                 }
                 _ = ticks.tick() => {
-                    let image = self.brokers.metadata.image();
-                    for broker in image.cluster.brokers().map(|broker| broker.id) {
-                        if broker != self.brokers.identity.node_id() && asked.insert(broker) {
+                    for broker in self.brokers.links.partners() {
+                        if asked.insert(broker) {
                             let known = answers.get(&broker).cloned();
                             questions.push(async move { (broker, self.ask_until_answered(broker, known).await) });
                         }
