@@ -62,7 +62,7 @@ pub use partitions::election::{ElectionError, ElectionKind, ElectionOutcomes};
 pub use partitions::invariants::{check_image, check_partition};
 pub use partitions::log_report::{LogReport, RecoveryKind};
 pub use partitions::offline_replicas::{OfflineReplica, OfflineReport, OfflineReportError};
-pub use partitions::placement::{Placement, PlacementError, ReplicaPlacer, UsableBroker};
+pub use partitions::placement::{PlacementError, ReplicaPlacer, UsableBroker};
 pub use partitions::reassignment::{Reassignment, ReassignmentError};
 pub use partitions::recovery::{LogReports, LostLog, LostLogs, Recovered};
 pub use partitions::replication_control::ReplicationControl;

@@ -264,7 +264,7 @@ impl ReplicationControl<'_> {
             let factor = usize::try_from(factor).ok().filter(|factor| *factor > 0).ok_or(rejected)?;
             let count = usize::try_from(partitions).ok().filter(|count| *count > 0);
             let count = count.ok_or(TopicError::InvalidPartitions { partitions, current: 0 })?;
-            return self.place(placer, count, factor, room);
+            return self.place(placer, None, count, factor, room);
         }
         if topic.partitions.is_some() || topic.replication_factor.is_some() {
             return Err(TopicError::AssignedTwice);
@@ -284,6 +284,7 @@ impl ReplicationControl<'_> {
     fn place(
         &self,
         placer: &mut ReplicaPlacer,
+        existing: Option<&TopicImage>,
         count: usize,
         factor: usize,
         room: usize,
@@ -292,8 +293,7 @@ impl ReplicationControl<'_> {
             return Err(TopicError::TooLarge);
         }
         let mut partitions = Vec::with_capacity(count);
-        for index in 0..count {
-            let replicas = placer.place_in_topic(index, count, factor)?.replicas;
+        for replicas in placer.place(existing, count, factor)? {
             let isr = self.active(&replicas);
             partitions.push(PartitionRegistration::new(replicas, isr));
         }
@@ -374,7 +374,7 @@ impl ReplicationControl<'_> {
         let room = RECORDS_PER_REQUEST_MAX.saturating_sub(draft.records.len());
         let factor = replication_factor(topic);
         let partitions = if wanted.assignments.is_empty() {
-            self.place(placer, count, factor, room)?
+            self.place(placer, Some(topic), count, factor, room)?
         } else if wanted.assignments.len() != count {
             return Err(TopicError::AssignmentGap {
                 expected: current + wanted.assignments.len().min(count),

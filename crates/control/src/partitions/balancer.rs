@@ -3,23 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::{MetadataRecord, PartitionChanged};
-use klamm_types::{BrokerId, Timestamp};
+use klamm_types::{BrokerEpoch, BrokerId, PartitionId, Timestamp, TopicId};
 
 use crate::partitions::leader_shares::LeaderShares;
 use crate::partitions::partition_change::Election;
+use crate::partitions::replication_control::Located;
 use crate::{ControlConfig, ControlResult, ReplicationControl};
 
 /// Moves leaderships back to preferred leaders (`auto.leader.rebalance.enable`), a limited number per second.
 /// While a preferred leader is away, it also keeps the other brokers near their even share of the leaderships.
 ///
-/// A broker must have been in the ISR of all its partitions for a while first: moving leaderships to a broker
+/// A broker must have been active for a while first, and in the ISR of the partition: moving leaderships to a broker
 /// that still loads its coordinators disturbs consumers (KAFKA-20075). The state is in memory only; a new
 /// active controller starts without it.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderBalancer {
-    /// Since when each active broker has been in the ISR of all its partitions, as far as this controller has
-    /// seen.
-    whole_since: BTreeMap<BrokerId, Timestamp>,
+    /// Since when each broker has been active, as far as this controller has seen.
+    active_since: BTreeMap<(BrokerId, BrokerEpoch), Timestamp>,
+    /// The partitions whose preferred leader was seen outside the ISR, and since when it is back.
+    back_since: BTreeMap<(TopicId, PartitionId), Option<Timestamp>>,
     last_run: Option<Timestamp>,
 }
 
@@ -36,7 +38,7 @@ impl LeaderBalancer {
         config: &ControlConfig,
         now: Timestamp,
     ) -> ControlResult<usize> {
-        self.observe(control, now);
+        let astray = self.observe(*control, now);
         let elapsed = self.last_run.map_or(0, |last| now.millis_since(last).clamp(0, 1_000));
         let moves = u64::from(config.rebalance_moves_per_second) * elapsed.unsigned_abs() / 1_000;
         if moves == 0 && self.last_run.is_some() {
@@ -44,50 +46,50 @@ impl LeaderBalancer {
         }
         self.last_run = Some(now);
         let has_settled = |since: Timestamp| now.millis_since(since) >= i64::from(config.rebalance_settle_ms);
-        let settled = self.whole_since.iter().filter(|(_, since)| has_settled(**since));
-        let settled: BTreeSet<_> = settled.map(|(broker, _)| *broker).collect();
-        let records = decide(*control, &settled, usize::try_from(moves).unwrap_or(0));
+        let settled = self.active_since.iter().filter(|(_, since)| has_settled(**since));
+        let settled: BTreeSet<_> = settled.map(|((broker, _), _)| *broker).collect();
+        let (returning, waiting): (Vec<_>, Vec<_>) = astray.into_iter().partition(|(located, preferred)| {
+            let back_since = self.back_since.get(&(located.topic.id, located.partition));
+            settled.contains(preferred) && back_since.is_none_or(|since| since.is_some_and(has_settled))
+        });
+        let has_stand_ins = waiting.iter().any(|(located, _)| located.registration.leader.is_some());
+        let shares = has_stand_ins.then(|| LeaderShares::new(control.image, &settled));
+        let records = decide(*control, returning, shares, &settled, usize::try_from(moves).unwrap_or(0));
         let count = records.len();
         ControlResult::stepwise(records, count)
     }
 
-    fn observe(&mut self, control: &ReplicationControl<'_>, now: Timestamp) {
+    /// Returns the partitions that their preferred leader does not lead, each with that broker.
+    fn observe<'a>(&mut self, control: ReplicationControl<'a>, now: Timestamp) -> Vec<(Located<'a>, BrokerId)> {
         let active = control.image.cluster.brokers().filter(|broker| broker.is_active());
-        let mut whole: BTreeSet<_> = active.map(|broker| broker.id).collect();
-        let partitions = control.image.topics.partitions();
-        for (topic, id, partition) in partitions.filter(|(.., known)| known.isr.len() < known.replicas.len())
-        {
-            // A replica known to be offline returns only after its broker restarts, so do not wait for it.
-            let is_awaited = |replica: &&BrokerId| {
-                !partition.isr.contains(replica) && !control.image.offline.contains(**replica, topic.id, id)
-            };
-            let missing = partition.replicas.iter().filter(is_awaited);
-            missing.for_each(|replica| {
-                whole.remove(replica);
-            });
-        }
-        self.whole_since.retain(|broker, _| whole.contains(broker));
-        for broker in whole {
-            self.whole_since.entry(broker).or_insert(now);
-        }
+        let since = |id| (id, self.active_since.get(&id).copied().unwrap_or(now));
+        self.active_since = active.map(|broker| since((broker.id, broker.epoch))).collect();
+        let astray = control.partitions().filter_map(|located| {
+            let preferred = located.registration.preferred_leader()?;
+            (located.registration.leader != Some(preferred)).then_some((located, preferred))
+        });
+        let astray: Vec<_> = astray.collect();
+        let back_since = astray.iter().filter_map(|(located, preferred)| {
+            let key = (located.topic.id, located.partition);
+            match located.registration.isr.contains(preferred) {
+                true => Some((key, self.back_since.get(&key)?.or(Some(now)))),
+                false => Some((key, None)),
+            }
+        });
+        self.back_since = back_since.collect();
+        astray
     }
 }
 
-/// Returns leaderships to their preferred leaders among the `settled` brokers, which have been in sync for
-/// `rebalance_settle_ms`. If none can return, moves leaderships away from the brokers that lead too many.
+/// Gives the `returning` partitions back to their preferred leaders. If none can return, moves leaderships from the
+/// brokers that lead too many to `settled` ones. There are `shares` while some preferred leader is away.
 fn decide(
     control: ReplicationControl<'_>,
+    returning: Vec<(Located<'_>, BrokerId)>,
+    mut shares: Option<LeaderShares>,
     settled: &BTreeSet<BrokerId>,
     moves_max: usize,
 ) -> Vec<MetadataRecord> {
-    let astray = control.partitions().filter_map(|located| {
-        let preferred = located.registration.preferred_leader()?;
-        (located.registration.leader != Some(preferred)).then_some((located, preferred))
-    });
-    let (returning, waiting): (Vec<_>, Vec<_>) =
-        astray.partition(|(_, preferred)| settled.contains(preferred));
-    let has_stand_ins = waiting.iter().any(|(located, _)| located.registration.leader.is_some());
-    let mut shares = has_stand_ins.then(|| LeaderShares::new(control.image, settled));
     let mut records = Vec::new();
     for (located, preferred) in returning {
         if records.len() == moves_max {

@@ -24,8 +24,8 @@ pub(crate) struct LeaderShares {
 
 impl LeaderShares {
     /// Computes each broker's limit. The leaderships are divided among the brokers that lead some, and the
-    /// `settled` ones that have replicas. A broker is *settled* once it has been active and in the ISR of all
-    /// its partitions for `rebalance_settle_ms`.
+    /// `settled` ones that have replicas. A broker is *settled* once it has been active for
+    /// `rebalance_settle_ms`.
     pub(crate) fn new(image: &MetadataImage, settled: &BTreeSet<BrokerId>) -> Self {
         let loads = image.cluster.brokers().map(|broker| (broker.id, image.topics.load(broker.id)));
         let loads: Vec<_> = loads

@@ -121,6 +121,8 @@ pub(super) struct Layout {
     pub(super) targets: Vec<usize>,
     /// The number of replicas of each topic on each node, in one row per topic.
     topic_counts: Vec<u32>,
+    /// The same for preferred leaders.
+    topic_leaders: Vec<u32>,
     pub(super) slots: Slots,
     pub(super) under_way: Vec<UnderWay>,
     pub(super) blocked: Vec<Blocked>,
@@ -136,6 +138,7 @@ impl Layout {
         let mut this = Self {
             targets: (0..nodes.len()).filter(|node| nodes[*node].is_target).collect(),
             topic_counts: vec![0; nodes.len() * topics.topic_count()],
+            topic_leaders: vec![0; nodes.len() * topics.topic_count()],
             nodes,
             topics: Vec::with_capacity(topics.topic_count()),
             partitions: Vec::with_capacity(topics.partition_count()),
@@ -221,7 +224,9 @@ impl Layout {
         for (position, &index) in partition.replicas.iter().enumerate() {
             let node = &mut self.nodes[index];
             node.replicas = node.replicas.saturating_add_signed(sign);
-            node.preferred = node.preferred.saturating_add_signed(sign * i32::from(position == 0));
+            let leaders = sign * i32::from(position == 0);
+            node.preferred = node.preferred.saturating_add_signed(leaders);
+            self.topic_leaders[row + index] = self.topic_leaders[row + index].saturating_add_signed(leaders);
             node.log_bytes = node.log_bytes.saturating_add_signed(bytes);
             self.topic_counts[row + index] = self.topic_counts[row + index].saturating_add_signed(sign);
         }
@@ -234,6 +239,10 @@ impl Layout {
 
     pub(super) fn topic_count(&self, topic: usize, node: usize) -> u32 {
         self.topic_counts[topic * self.nodes.len() + node]
+    }
+
+    pub(super) fn topic_leaders(&self, topic: usize, node: usize) -> u32 {
+        self.topic_leaders[topic * self.nodes.len() + node]
     }
 
     /// Counts the `replicas` that are in `rack`, apart from the one on the node `except`.

@@ -6,13 +6,14 @@ use super::{counts, disks, leaders, required};
 /// Starts moves, the most urgent first. A rule is applied only when the rules before it have nothing left
 /// to do, and it worsens nothing that they care about. That is why the moves come to an end.
 pub(super) fn improve(layout: &mut Layout, may_balance: bool) -> Progress {
-    let optional: [fn(&mut Layout) -> Progress; 6] = [
+    let optional: [fn(&mut Layout) -> Progress; 7] = [
         required::spread_over_racks,
         disks::relieve,
         counts::level_topics,
         counts::level_totals,
         disks::level_bytes,
-        leaders::level,
+        leaders::level_topics,
+        leaders::level_totals,
     ];
     let is_done = required::begin(layout) == Progress::Balanced
         && may_balance

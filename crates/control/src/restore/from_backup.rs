@@ -44,15 +44,20 @@ impl RestoreControl<'_> {
         });
         let mut placer = (!brokers.is_empty()).then(|| ReplicaPlacer::new(usable.collect(), randomness));
         let mut draft = Draft::new(&MetadataImage::empty());
+        let mut placed = Vec::new().into_iter();
         for mut record in snapshot_records(self.image).filter(outlives_the_disks) {
             if let MetadataRecord::PartitionCreated { topic, partition, registration } = &mut record {
-                let index = usize::try_from(partition.0).unwrap_or(0);
-                let count = self.image.topics.topic(*topic).map_or(0, |topic| topic.partition_count());
-                let replicas = registration.target_replicas();
-                let factor = replicas.len().min(brokers.len());
-                let placed =
-                    placer.as_mut().and_then(|placer| placer.place_in_topic(index, count, factor).ok());
-                let replicas = placed.map_or(replicas, |placement| placement.replicas);
+                if let Some(placer) = placer.as_mut().filter(|_| partition.0 == 0)
+                    && let Some(topic) = self.image.live_or_trashed_topic(*topic)
+                {
+                    let factors = topic.partitions().map(|(_, known)| known.target_replicas().len());
+                    let factor = factors.max().unwrap_or(0).min(brokers.len());
+                    placed = placer.place(None, topic.partition_count(), factor).unwrap_or_default().into_iter();
+                }
+                let former = registration.target_replicas();
+                let factor = former.len();
+                let mut replicas = placed.next().unwrap_or(former);
+                replicas.truncate(factor);
                 *registration = PartitionRegistration {
                     leader_epoch: registration.leader_epoch,
                     partition_epoch: registration.partition_epoch,

@@ -387,3 +387,20 @@ fn the_balancer_waits_until_a_broker_has_settled_and_then_goes_slowly() {
     assert_eq!(tick(&mut cluster, 1_000), 0);
     assert!((0..5).all(|partition| cluster.partition("t", partition).leader == Some(b(1))));
 }
+
+#[test]
+fn a_broker_that_lags_in_one_partition_gets_the_others_back() {
+    let mut cluster = Cluster::new(2);
+    cluster.topic("t", 1, &[&[1, 2]]);
+    cluster.topic("lagging", 1, &[&[1, 2]]);
+    cluster.die(1);
+    cluster.start(1);
+    cluster.set_isr("t", &[2, 1]);
+    let mut balancer = LeaderBalancer::new();
+    for _ in 0..2 {
+        let result = balancer.tick(&cluster.replication(), &cluster.config, cluster.now);
+        cluster.commit(result);
+        cluster.now = cluster.now.plus_millis(cluster.config.rebalance_settle_ms.into());
+    }
+    assert_eq!(["t", "lagging"].map(|topic| cluster.partition(topic, 0).leader), [Some(b(1)), Some(b(2))]);
+}

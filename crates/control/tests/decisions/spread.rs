@@ -35,8 +35,8 @@ fn create(cluster: &mut Cluster, partitions: usize, factor: usize) {
 /// Creates a topic as releases up to 0.3.0 place it: with one order of the brokers for all its partitions.
 /// The level of these clusters is too low for pins, so the assignment does not count as made by hand.
 fn create_in_one_order(cluster: &mut Cluster, partitions: usize, factor: usize) {
-    let mut placer = ReplicaPlacer::of_image(&cluster.image, &mut cluster.chance);
-    let place = |id| (PartitionId(id), placer.place(factor).expect("there are brokers enough").replicas);
+    let brokers = cluster.image.cluster.broker_count() as i32;
+    let place = |id| (PartitionId(id), (0..factor as i32).map(|n| b(1 + (id + n) % brokers)).collect());
     let assignments = (0..partitions as i32).map(place).collect();
     let topic = NewTopic { name: format!("t{}", cluster.log.len()), assignments, ..NewTopic::default() };
     cluster.create(topic).expect("the brokers exist");

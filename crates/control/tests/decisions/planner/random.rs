@@ -96,6 +96,30 @@ fn ten_thousand_random_clusters_come_to_rest() {
     (0..10_000).for_each(come_to_rest);
 }
 
+#[test]
+fn each_topic_has_even_leaders_after_growing_from_3_to_12_brokers() {
+    for (seed, racks) in [["a", "b", "c"], ["a"; 3]].into_iter().cycle().take(6).enumerate() {
+        let mut world = World::new(seed as u64, &racks);
+        for partitions in [1, 3, 6, 12, 13, 24, 30, 50, 100] {
+            let topic = NewTopic {
+                name: format!("t{partitions}"),
+                partitions: Some(partitions),
+                replication_factor: Some(3),
+                ..NewTopic::default()
+            };
+            world.create(topic, |_| GIB);
+        }
+        (4..=12).for_each(|id| world.add_broker(id, racks[(id as usize - 4) / 3]));
+        world.settle();
+        for topic in world.image.topics.topics() {
+            let led_by = |id| topic.partitions().filter(|(_, known)| known.replicas[0] == BrokerId(id)).count() as u32;
+            let leaders: Vec<_> = (1..=12).map(led_by).collect();
+            assert!(spread(&leaders) <= 1, "{racks:?}, {}: {leaders:?}", topic.name);
+        }
+        assert!(spread(&world.preferred()) <= 1, "{racks:?}: {:?}", world.preferred());
+    }
+}
+
 /// Ten brokers in each of three racks. The third is lost, and ten new brokers take its place.
 fn lose_a_rack(topics: i32) {
     let racks: Vec<_> = ["a", "b", "c"].into_iter().flat_map(|rack| [rack; 10]).collect();
