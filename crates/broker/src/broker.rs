@@ -26,7 +26,7 @@ use futures_util::future::BoxFuture;
 use klamm_log::{LogError, ManagerError};
 use klamm_metadata::{Endpoint, FeatureRange, IncarnationId};
 use klamm_rpc::{ChannelPool, Deadline, KnownQuorum, NodeAddress};
-use klamm_types::{AlarmCode, DurationCounts, Timestamp};
+use klamm_types::{AlarmCode, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
@@ -208,12 +208,10 @@ impl Broker {
         self.fetchers.move_throttle().copied_bytes()
     }
 
-    /// Reports this broker's load to the controller for as long as it is polled. `produce_durations` returns
-    /// the histogram of Produce requests since the start, and `on_voters` gets the addresses of the voters
-    /// after each report.
+    /// Reports this broker's load to the controller for as long as it is polled. `on_voters` gets the addresses
+    /// of the voters after each report.
     pub fn report_loads<'a>(
         &'a self,
-        produce_durations: impl Fn() -> Option<DurationCounts> + Send + Sync + 'a,
         mut on_voters: impl FnMut(Vec<NodeAddress>) + Send + 'a,
     ) -> BoxFuture<'a, ()> {
         let reporter = LoadReporter {
@@ -221,7 +219,6 @@ impl Broker {
             controller: &self.controller,
             peers: &self.peers,
             move_throttle: self.fetchers.move_throttle(),
-            produce_durations: Box::new(produce_durations),
             // This records when each alarm began, even if no client asks for alarms.
             search_alarms: Box::new(|| drop(self.alarms())),
             on_voters: Box::new(move |voters, is_no_voter| {

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use divan::Bencher;
-use klamm_control::planner::{Latencies, LoadReport, Planner};
+use klamm_control::planner::{LoadReport, Planner};
 use klamm_control::{
     ClusterControl, ConfigSchema, ConfigValueError, ControlConfig, ControlResult, FeatureControl, Liveness,
     NewTopic, ReplicationControl, Voters,
@@ -163,7 +163,6 @@ fn plan_one_step(bencher: Bencher<'_, '_>, case: &str) {
     for broker in image.cluster.brokers().map(|broker| broker.id) {
         let led = image.topics.partitions().filter(|(_, _, known)| known.leader == Some(broker));
         let sizes = led.map(|(topic, partition, _)| (topic.id, partition, 1 << 20)).collect();
-        let latencies = Latencies::default();
         let report = LoadReport {
             broker,
             capacity_bytes: 1 << 40,
@@ -172,7 +171,6 @@ fn plan_one_step(bencher: Bencher<'_, '_>, case: &str) {
             sizes,
             window_ms: 1,
             copied_bytes: 0,
-            latencies,
         };
         planner.on_load(control, &report, Timestamp(0));
     }

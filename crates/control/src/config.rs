@@ -43,6 +43,8 @@ pub struct ControlConfig {
     pub planner_settle_ms: i64,
     /// `klamm.planner.rebuild.after.ms` where the cluster has no value. Default 900,000.
     pub planner_rebuild_after_ms: i64,
+    /// `klamm.planner.move.bytes.per.second` where the cluster has no value. Default 32 MiB.
+    pub move_bytes_per_second: u64,
     /// The features that this binary supports, ordered by name.
     pub features: Vec<FeatureRange>,
 }
@@ -66,6 +68,7 @@ impl Default for ControlConfig {
             planner_enable: None,
             planner_settle_ms: 60_000,
             planner_rebuild_after_ms: 900_000,
+            move_bytes_per_second: 32 << 20,
             features: klamm_metadata::supported_features(),
         }
     }

@@ -15,7 +15,6 @@ mod forecast;
 mod layout;
 mod leaders;
 mod loads;
-mod pace;
 mod required;
 mod rules;
 mod situation;
@@ -28,15 +27,14 @@ use klamm_types::{BrokerId, PartitionId, Timestamp, TopicId};
 
 use self::layout::{Layout, Progress, Slots};
 use self::loads::Loads;
-use self::pace::Pace;
-use self::situation::{Presence, Situation};
+use self::situation::{Presence, Situation, move_rate};
 use crate::decision::draft::Draft;
 use crate::goals::{store, withdraw};
 use crate::partitions::reassignment::cancelled;
 use crate::{ControlResult, ENTRY_RECORDS_MAX, ReplicationControl, Voters};
 
 pub use self::forecast::{Forecast, NodeForecast};
-pub use self::loads::{Latencies, LoadReport};
+pub use self::loads::LoadReport;
 pub use self::situation::Wait;
 pub use self::under_way::{Blocked, Move, Obstacle};
 pub use crate::goals::is_available;
@@ -51,7 +49,6 @@ type Key = (TopicId, PartitionId);
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     loads: Loads,
-    pace: Pace,
     presence: Presence,
     /// The time at which each partition was last moved because of its size, during its cool-down.
     cooling: BTreeMap<Key, Timestamp>,
@@ -72,10 +69,10 @@ pub struct Step {
 }
 
 impl Planner {
-    /// Takes a broker's report. Returns how many bytes a second the broker may copy for moves.
+    /// Takes a broker's report. Returns how many bytes a second the broker may copy for moves; 0 for any number.
     pub fn on_load(&mut self, control: ReplicationControl<'_>, report: &LoadReport, now: Timestamp) -> u64 {
         self.loads.on_report(control.image, report, now);
-        self.pace.on_report(report, now)
+        move_rate(control)
     }
 
     /// Whether `broker` has reported the sizes of all partitions that it leads.

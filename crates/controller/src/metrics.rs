@@ -49,14 +49,11 @@ pub struct ClusterGauges {
 }
 
 impl ClusterGauges {
-    /// Visits every partition, so it must not be called frequently.
     fn of(image: &MetadataImage) -> Self {
         let (topics, partitions) = (image.topics.topic_count(), image.topics.partition_count());
         let mut gauges = Self { topics, partitions, ..Self::default() };
-        for (_, _, partition) in image.topics.partitions() {
-            gauges.offline_partitions += usize::from(partition.leader.is_none());
-            gauges.not_led_by_preferred += usize::from(partition.leader != partition.preferred_leader());
-        }
+        gauges.offline_partitions = image.topics.counts().leaderless;
+        gauges.not_led_by_preferred = image.topics.counts().not_led_by_preferred;
         gauges.offline_replicas = image.offline.len();
         let fenced = image.cluster.brokers().filter(|broker| broker.fenced).count();
         gauges.fenced_brokers = fenced;
@@ -88,9 +85,7 @@ impl ControllerMetrics {
 
     /// The cluster according to the metadata committed here.
     pub fn gauges(&self) -> ClusterGauges {
-        // Cloning is cheap, and releases the lock before counting so that commits are not blocked.
-        let image = self.committed.borrow().clone();
-        ClusterGauges::of(&image)
+        ClusterGauges::of(&self.committed.borrow())
     }
 }
 

@@ -40,7 +40,7 @@ pub use producer_ids::ProducerIdsImage;
 pub use registry_facts::RegistryFact;
 pub use store_access::{is_used_store_entry, unreadable_store_key, used_store_entry};
 pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
-pub use topics::{BrokerLoad, TopicImage, TopicsImage};
+pub use topics::{BrokerLoad, PartitionCounts, TopicImage, TopicsImage};
 pub use trash::{TrashImage, TrashedTopic};
 pub use undeletions::Undeletion;
 

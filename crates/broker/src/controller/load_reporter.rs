@@ -1,5 +1,4 @@
-//! Reports to the controller what its planner needs: the sizes of logs and disks, and how producers fare
-//! during moves.
+//! Reports to the controller what its planner needs: the sizes of logs and disks, and the progress of moves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use futures_util::future::BoxFuture;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::NodeAddress;
-use klamm_types::{DurationCounts, TopicId};
+use klamm_types::TopicId;
 use tokio::time::Instant;
 
 use super::client::ControllerClient;
@@ -33,7 +32,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 struct Totals {
     at: Instant,
     copied_bytes: u64,
-    produce: Option<DurationCounts>,
 }
 
 /// The task that sends the reports. It also does the broker's other infrequent work: it closes unused
@@ -43,8 +41,6 @@ pub(crate) struct LoadReporter<'a> {
     pub(crate) controller: &'a ControllerClient,
     pub(crate) peers: &'a BrokerPeers,
     pub(crate) move_throttle: &'a MoveThrottle,
-    /// Returns the histogram of Produce requests since the start.
-    pub(crate) produce_durations: Box<dyn Fn() -> Option<DurationCounts> + Send + Sync + 'a>,
     pub(crate) search_alarms: Box<dyn Fn() + Send + 'a>,
     /// Gets the addresses of the voters after each report, and whether this node has no vote.
     pub(crate) on_voters: Box<dyn FnMut(Vec<NodeAddress>, bool) + Send + 'a>,
@@ -61,7 +57,6 @@ impl<'a> LoadReporter<'a> {
         let totals = || Totals {
             at: Instant::now(),
             copied_bytes: self.move_throttle.copied_bytes(),
-            produce: (self.produce_durations)(),
         };
         let mut last = totals();
         let mut complete_due = Instant::now();
@@ -76,7 +71,8 @@ impl<'a> LoadReporter<'a> {
                 return;
             };
             let now = totals();
-            add_window(&mut report, &last, &now);
+            report.window_ms = u32::try_from((now.at - last.at).as_millis()).unwrap_or(u32::MAX);
+            report.copied_bytes = now.copied_bytes - last.copied_bytes;
             last = now;
             if is_complete {
                 complete_due = last.at + COMPLETE_INTERVAL;
@@ -103,7 +99,7 @@ impl<'a> LoadReporter<'a> {
                 (self.on_voters)(voters, response.is_no_voter);
             }
             tokio::time::sleep_until(last.at + MOVING_INTERVAL).await;
-            if !has_moves(&image) {
+            if image.topics.counts().reassigning == 0 {
                 self.move_throttle.forget_partitions();
                 // New metadata may be the start of a move, a new topic or a new controller.
                 let changed = self.peers.metadata.applied_past(image.provenance.last_offset);
@@ -113,16 +109,13 @@ impl<'a> LoadReporter<'a> {
     }
 }
 
-fn has_moves(image: &MetadataImage) -> bool {
-    image.topics.partitions().any(|(_, _, known)| !known.adding.is_empty())
-}
-
 /// A report of the logs and disks.
 fn sizes(replicas: &ReplicaManager, is_complete: bool) -> pb::ReportLoadRequest {
     let image = replicas.image();
     let node = replicas.node_id();
     let mut by_topic: BTreeMap<TopicId, pb::TopicSizes> = BTreeMap::new();
-    for (topic, id, known) in image.topics.partitions() {
+    let has_sizes = is_complete || image.topics.counts().reassigning > 0;
+    for (topic, id, known) in image.topics.partitions().take_while(|_| has_sizes) {
         let is_led = known.leader == Some(node) && (is_complete || known.is_reassigning());
         if !is_led && !known.adding.contains(&node) {
             continue;
@@ -152,12 +145,3 @@ fn sizes(replicas: &ReplicaManager, is_complete: bool) -> pb::ReportLoadRequest 
     }
 }
 
-fn add_window(report: &mut pb::ReportLoadRequest, last: &Totals, now: &Totals) {
-    report.window_ms = u32::try_from((now.at - last.at).as_millis()).unwrap_or(u32::MAX);
-    report.copied_bytes = now.copied_bytes - last.copied_bytes;
-    let Some((before, after)) = last.produce.as_ref().zip(now.produce.as_ref()) else { return };
-    let buckets = before.buckets.iter().zip(&after.buckets);
-    report.produce_counts = buckets.map(|((_, before), (_, after))| after.saturating_sub(*before)).collect();
-    let took = Duration::try_from_secs_f64(after.sum - before.sum).unwrap_or_default();
-    report.produce_micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-}

@@ -68,7 +68,7 @@ impl LeaderBalancer {
             let preferred = located.registration.preferred_leader()?;
             (located.registration.leader != Some(preferred)).then_some((located, preferred))
         });
-        let astray: Vec<_> = astray.collect();
+        let astray: Vec<_> = astray.take(control.image.topics.counts().not_led_by_preferred).collect();
         let back_since = astray.iter().filter_map(|(located, preferred)| {
             let key = (located.topic.id, located.partition);
             match located.registration.isr.contains(preferred) {

@@ -216,6 +216,9 @@ impl<'a> ReplicationControl<'a> {
 
     /// Holds an election for every partition without a leader that `wanted` selects.
     pub(crate) fn elect_where(self, wanted: impl Fn(&PartitionRegistration) -> bool) -> Vec<MetadataRecord> {
+        if self.image.topics.counts().leaderless == 0 {
+            return Vec::new();
+        }
         let may_lead = |broker| self.image.cluster.is_active(broker);
         let may_stay = |broker| is_unfenced(self.image, broker);
         let eligibility = LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay };

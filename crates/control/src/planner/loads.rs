@@ -10,16 +10,7 @@ use super::Key;
 /// How long a broker's reported copy rate stays valid. Brokers report every second while replicas move.
 const RATE_LIFETIME_MS: i64 = 3_000;
 
-/// A histogram of the durations of Produce requests.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Latencies {
-    /// The number of requests in each bucket, the fastest first.
-    pub counts: Vec<u64>,
-    /// The sum of the durations of all requests.
-    pub micros: u64,
-}
-
-/// A broker's periodic report about its disks, logs and latencies.
+/// A broker's periodic report about its disks and logs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LoadReport {
     pub broker: BrokerId,
@@ -30,15 +21,14 @@ pub struct LoadReport {
     pub is_complete: bool,
     /// The sizes of the logs that the broker leads, and of those that it is copying for moves.
     pub sizes: Vec<(TopicId, PartitionId, u64)>,
-    /// The time since the broker's last report. The fields below cover this time.
+    /// The time since the broker's last report.
     pub window_ms: u32,
-    /// The bytes that the broker has fetched for moves.
+    /// The bytes that the broker has fetched for moves in that time.
     pub copied_bytes: u64,
-    pub latencies: Latencies,
 }
 
 impl LoadReport {
-    pub(super) fn bytes_per_second(&self) -> u64 {
+    fn bytes_per_second(&self) -> u64 {
         self.copied_bytes.saturating_mul(1_000) / u64::from(self.window_ms.max(1))
     }
 }

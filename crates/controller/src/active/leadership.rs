@@ -10,7 +10,7 @@ use klamm_control::{
     Liveness, LogReports, Randomness as _, ReplicationControl, RestoreControl, StopRequests, Suspicion,
     TrashReports,
 };
-use klamm_metadata::{DeletionDefaults, MetadataImage, MetadataRecord};
+use klamm_metadata::{ConfigResource, DeletionDefaults, MetadataImage, MetadataRecord};
 use klamm_rpc::NodeAddress;
 use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
 use parking_lot::Mutex;
@@ -49,12 +49,10 @@ pub(crate) struct Leadership {
     stops: StopRequests,
     trash_reports: TrashReports,
     /// When the planner last ran, on which image, and whether it had work.
-    last_planned: (Timestamp, Offset, bool),
+    last_planned: (Timestamp, MetadataImage, bool),
     /// When the last step of the planner ran, if it wanted to remove a voter.
     removal_due_at: Option<Timestamp>,
     last_balanced: Timestamp,
-    /// The last offset of an image in which every partition has its preferred leader.
-    balanced_offset: Option<Offset>,
     last_elected: Timestamp,
     /// The last offset of an image in which no partition without a leader can get one.
     elected_offset: Option<Offset>,
@@ -72,7 +70,7 @@ pub(crate) struct StaleImage;
 /// minority may be fenced.
 const BRAKED_MS: i64 = 1_000;
 
-/// The time between two steps of the planner while it has work or the metadata changes.
+/// The time between two steps of the planner while it has work, or its goals or the brokers change.
 const PLAN_BUSY_MS: i64 = 500;
 /// Otherwise, that time is this many times as long.
 const PLAN_IDLE_FACTOR: i64 = 4;
@@ -111,10 +109,9 @@ impl Leadership {
             planner: Planner::default(),
             stops: StopRequests::default(),
             trash_reports: TrashReports::default(),
-            last_planned: (now, Offset(-1), false),
+            last_planned: (now, MetadataImage::empty(), false),
             removal_due_at: None,
             last_balanced: now,
-            balanced_offset: None,
             last_elected: now,
             elected_offset: None,
             last_expired: now,
@@ -282,12 +279,9 @@ impl Leadership {
         for broker in self.carry_out(silent).await?.into_iter().flatten() {
             tracing::warn!(%broker, "broker fenced: no heartbeat within its session timeout");
         }
-        let offset = Some(self.appender.last_offset());
         if settings.leader_rebalance_enabled
             && passed(&mut self.last_balanced, now, settings.leader_rebalance_interval)
-            && self.balanced_offset != offset
         {
-            self.balanced_offset = offset.filter(|_| has_preferred_leaders(self.appender.latest()));
             let replication = ReplicationControl::new(self.appender.latest(), control);
             let moved = self.balancer.tick(&replication, control, now);
             if let Some(count @ 1..) = self.carry_out(moved).await? {
@@ -321,10 +315,10 @@ impl Leadership {
     }
 
     pub(crate) fn is_plan_due(&self, now: Timestamp) -> bool {
-        let (at, offset, was_busy) = self.last_planned;
+        let (at, ref planned, was_busy) = self.last_planned;
         let partitions = if was_busy { 0 } else { self.appender.latest().topics.partition_count() };
         let spacing_ms = i64::try_from(partitions / PLAN_PARTITIONS_PER_MS).unwrap_or(i64::MAX);
-        let factor = if was_busy || offset != self.appender.last_offset() { 1 } else { PLAN_IDLE_FACTOR };
+        let factor = if was_busy || concerns_planner(planned, self.appender.latest()) { 1 } else { PLAN_IDLE_FACTOR };
         now.millis_since(at) / factor >= spacing_ms.max(PLAN_BUSY_MS)
     }
 
@@ -341,7 +335,7 @@ impl Leadership {
     ) -> Result<Option<BrokerId>, StaleImage> {
         let due_at = self.removal_due_at.take();
         let voters = quorum.voters_heard_within(due_at.map_or(i64::MAX, |at| now.millis_since(at)));
-        self.last_planned = (now, self.appender.last_offset(), false);
+        self.last_planned = (now, self.appender.latest().clone(), false);
         let replication = ReplicationControl::new(self.appender.latest(), control);
         let Ok(planned) = catch_unwind(AssertUnwindSafe(|| self.planner.step(replication, &voters, now)))
         else {
@@ -418,8 +412,12 @@ impl Leadership {
     }
 }
 
-fn has_preferred_leaders(image: &MetadataImage) -> bool {
-    image.topics.partitions().all(|(_, _, partition)| partition.leader == partition.preferred_leader())
+/// Whether the planner must look soon. New topics are placed evenly, so they can wait for its next regular step.
+fn concerns_planner(old: &MetadataImage, new: &MetadataImage) -> bool {
+    let settings = [ConfigResource::Planner, ConfigResource::BrokerDefault];
+    old.cluster != new.cluster
+        || old.topics.counts() != new.topics.counts()
+        || settings.iter().any(|resource| old.configs.resource(resource) != new.configs.resource(resource))
 }
 
 fn log_step(image: &MetadataImage, step: &Step) {

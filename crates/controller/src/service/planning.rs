@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use klamm_control::planner::{Blocked, Forecast, Latencies, LoadReport, Move, Planner, reason_name};
+use klamm_control::planner::{Blocked, Forecast, LoadReport, Move, Planner, reason_name};
 use klamm_control::{
     AlterResource, ConfigError, ConfigurationControl, ControlResult, ReplicationControl, StopCheck,
     StopRequests, TrashedContent, Voters,
@@ -25,8 +25,6 @@ use crate::active::DecisionContext;
 const BLOCKED_MAX: usize = 100;
 /// The most moves that a plan lists, so that it fits into a message.
 const MOVES_MAX: usize = 200_000;
-/// The most buckets of latencies in a report.
-const BUCKETS_MAX: usize = 64;
 
 pub(super) struct PlanningService {
     dependencies: Arc<ServiceDependencies>,
@@ -148,9 +146,6 @@ fn trashed_from_pb(message: &pb::ReportLoadRequest) -> Result<BTreeMap<TopicId, 
 }
 
 fn report_from_pb(broker: BrokerId, message: pb::ReportLoadRequest) -> Result<LoadReport, Status> {
-    if message.produce_counts.len() > BUCKETS_MAX {
-        return Err(Status::invalid_argument("too many buckets of latencies"));
-    }
     let mut sizes = Vec::new();
     for topic in message.sizes {
         let id = TopicId(identity("topic_id", &topic.topic_id)?);
@@ -165,7 +160,6 @@ fn report_from_pb(broker: BrokerId, message: pb::ReportLoadRequest) -> Result<Lo
         sizes,
         window_ms: message.window_ms,
         copied_bytes: message.copied_bytes,
-        latencies: Latencies { counts: message.produce_counts, micros: message.produce_micros },
     })
 }
 

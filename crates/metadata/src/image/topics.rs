@@ -44,6 +44,24 @@ pub struct BrokerLoad {
     pub preferred: u32,
 }
 
+/// How many partitions are in each unusual state, so that a search for them is needed only if there are any.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PartitionCounts {
+    pub leaderless: usize,
+    /// These include the leaderless ones.
+    pub not_led_by_preferred: usize,
+    pub reassigning: usize,
+}
+
+impl PartitionCounts {
+    fn add(&mut self, partition: &PartitionRegistration, sign: isize) {
+        let add = |count: &mut usize, applies| *count = count.saturating_add_signed(sign * isize::from(applies));
+        add(&mut self.leaderless, partition.leader.is_none());
+        add(&mut self.not_led_by_preferred, partition.leader != partition.preferred_leader());
+        add(&mut self.reassigning, partition.is_reassigning());
+    }
+}
+
 /// All topics, found by id and by name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopicsImage {
@@ -51,6 +69,7 @@ pub struct TopicsImage {
     ids_by_name: PersistentMap<FoldedName, TopicId>,
     loads: PersistentMap<BrokerId, BrokerLoad>,
     partition_count: usize,
+    counts: PartitionCounts,
 }
 
 /// A name ordered as if `.` and `_` were the same character. Two colliding names (see
@@ -102,6 +121,10 @@ impl TopicsImage {
     /// The number of partitions of all topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count
+    }
+
+    pub fn counts(&self) -> PartitionCounts {
+        self.counts
     }
 
     /// The load of `broker`.
@@ -188,8 +211,10 @@ impl TopicsImage {
         self.by_id.get_mut(&topic).map(Arc::make_mut).ok_or(ReplayError::UnknownTopic { topic })
     }
 
-    /// Keeps the loads in step with one partition's change.
+    /// Keeps the loads and counts in step with one partition's change.
     fn account(&mut self, old: Option<&PartitionRegistration>, new: Option<&PartitionRegistration>) {
+        old.into_iter().for_each(|old| self.counts.add(old, -1));
+        new.into_iter().for_each(|new| self.counts.add(new, 1));
         let replicas = |r: Option<&PartitionRegistration>| r.map(|r| r.replicas.clone()).unwrap_or_default();
         if old.map(|r| &r.replicas) != new.map(|r| &r.replicas) {
             self.step_loads(replicas(old), replicas(new), |load| &mut load.replicas);

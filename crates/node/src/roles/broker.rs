@@ -10,7 +10,7 @@ use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
 use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::{BrokerConfig, Isolation};
 use klamm_broker_coordinators::Coordinators;
-use klamm_kafka_api::{ApiKey, ClientMetrics, ListenerSecurity, SchemaValidation, SocketServer};
+use klamm_kafka_api::{ClientMetrics, ListenerSecurity, SchemaValidation, SocketServer};
 use klamm_log::fs::LogFs;
 use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
 use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
@@ -241,12 +241,6 @@ impl BrokerRole {
 
     /// Reports the broker's load to the controller and to operators, and stores the voters that it learns of. Never completes.
     pub(crate) async fn report_loads(&self, fs: &Arc<dyn LogFs>, config: &NodeConfig) {
-        let produce_durations = || {
-            self.socket_server
-                .request_durations()
-                .find(|(api, _)| *api == ApiKey::Produce)
-                .map(|(_, counts)| counts)
-        };
         let configured = voters(config);
         let (reported, reports) = watch::channel(Vec::new());
         let on_voters = |voters: Vec<NodeAddress>| {
@@ -262,7 +256,7 @@ impl BrokerRole {
             });
         };
         tokio::join!(
-            self.broker.report_loads(produce_durations, on_voters),
+            self.broker.report_loads(on_voters),
             watch_voters(&self.broker, &configured, reports),
             self.overload.watch(&self.broker, &self.socket_server)
         );

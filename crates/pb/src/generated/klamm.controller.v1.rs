@@ -1199,11 +1199,6 @@ pub struct ReportLoadRequest {
     /// What it has fetched for replicas that moves add.
     #[prost(uint64, tag = "9")]
     pub copied_bytes: u64,
-    /// How long its Produce requests took: the count in each bucket of the metric, and the sum.
-    #[prost(uint64, repeated, tag = "10")]
-    pub produce_counts: ::prost::alloc::vec::Vec<u64>,
-    #[prost(uint64, tag = "11")]
-    pub produce_micros: u64,
     /// While the trash is full: the ids of its topics that have records on this broker, and of those that have none here.
     #[prost(bytes = "bytes", repeated, tag = "12")]
     pub trashed_with_records: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
@@ -1223,7 +1218,7 @@ pub struct TopicSizes {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportLoadResponse {
-    /// How fast the broker may copy old records for replicas that moves add.
+    /// How fast the broker may copy old records for replicas that moves add; 0 for no limit.
     #[prost(uint64, tag = "1")]
     pub move_bytes_per_second: u64,
     /// This controller has no complete report of the broker.

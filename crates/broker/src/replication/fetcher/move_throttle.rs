@@ -1,4 +1,4 @@
-//! Limits how fast this broker copies for replicas that moves add. The controller chooses the rate.
+//! Limits how fast this broker copies for replicas that moves add. The controller sends the rate.
 //!
 //! Producers feel bursts more than the rate. So a fetch gets its bytes before it is sent, and only what has
 //! been earned since the last one: many small responses on a short link, and larger ones on a long link.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_control::planner::{Forecast, Latencies, LoadReport, Move, Planner, Step};
+use klamm_control::planner::{Forecast, LoadReport, Move, Planner, Step};
 use klamm_control::*;
 use klamm_metadata::*;
 use klamm_types::*;
@@ -196,7 +196,6 @@ impl World {
                 sizes,
                 window_ms: 1_000,
                 copied_bytes: 0,
-                latencies: Latencies::default(),
             };
             self.planner.on_load(ReplicationControl::new(&self.image, &self.config), &report, self.now);
         }
