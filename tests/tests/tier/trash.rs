@@ -2,6 +2,8 @@
 
 use std::process::Stdio;
 
+use klamm_broker::metadata::ImageFile;
+use klamm_log::fs::RealFs;
 use klamm_client::{Isolation, NewTopic, OffsetSpec, TrashAdmin};
 use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
@@ -238,7 +240,8 @@ async fn deleting_and_creating_10_000_topics_leaves_metadata_and_memory_bounded(
                 dirs(&cluster, 1, "t-").iter().filter(|name| name.starts_with("t-")).count() == 1_000
             })
             .await;
-            let image = std::fs::metadata(cluster.home(1).join("data/metadata-image")).unwrap().len();
+            let copy = ImageFile::read(&RealFs, &cluster.home(1).join("data/metadata-image")).unwrap();
+            let image = copy.to_bytes().len();
             samples.push((image, resident_kib(&mut cluster)));
         }
     }

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use klamm_metadata::{
     MetadataDelta, MetadataImage, MetadataProvenance, RecordError, ReplayError, SnapshotError,
     SnapshotReader, from_batch,
@@ -13,6 +14,7 @@ use klamm_metadata::{
 use klamm_pb::metadata::v1 as pb;
 use klamm_rpc::ForeignQuorum;
 use klamm_types::Offset;
+use prost::Message as _;
 
 /// Why the feed cannot be followed further.
 #[derive(Debug, thiserror::Error)]
@@ -96,6 +98,8 @@ impl FeedError {
 pub(super) struct Step {
     pub(super) delta: Arc<MetadataDelta>,
     pub(super) image: Arc<MetadataImage>,
+    /// The encoded `CommittedEntries` of the step; `None` for a snapshot.
+    pub(super) entries: Option<Bytes>,
 }
 
 /// The image built from a feed so far, and the received parts of an incomplete snapshot.
@@ -150,12 +154,13 @@ impl Feed {
         }
         let base = MetadataImage::clone(&self.image);
         let delta = MetadataDelta::between(base, image.clone());
-        Ok(Some(self.step_to(delta, image)))
+        Ok(Some(self.step_to(delta, image, None)))
     }
 
     fn on_entries(&mut self, entries: pb::CommittedEntries) -> Result<Option<Step>, FeedError> {
         let mut delta = MetadataDelta::new(MetadataImage::clone(&self.image));
         let mut provenance = self.image.provenance;
+        let encoded = entries.encode_to_vec();
         for entry in entries.entries {
             let (found, expected) = (Offset(entry.offset), provenance.last_offset.next());
             if found != expected {
@@ -172,12 +177,12 @@ impl Feed {
             return Ok(None);
         }
         let image = MetadataImage { provenance, ..delta.image().clone() };
-        Ok(Some(self.step_to(delta, image)))
+        Ok(Some(self.step_to(delta, image, Some(encoded.into()))))
     }
 
-    fn step_to(&mut self, delta: MetadataDelta, image: MetadataImage) -> Step {
+    fn step_to(&mut self, delta: MetadataDelta, image: MetadataImage, entries: Option<Bytes>) -> Step {
         self.image = Arc::new(image);
-        Step { delta: Arc::new(delta), image: Arc::clone(&self.image) }
+        Step { delta: Arc::new(delta), image: Arc::clone(&self.image), entries }
     }
 }
 

@@ -330,7 +330,7 @@ impl Follower {
         }
         self.needs_snapshot = false;
         if let Some(store) = &self.store {
-            store.offer(&step.image);
+            store.on_step(&step);
             if step.delta.created_topics().count() > 0 {
                 store.write_for_new_topic().await;
             }

@@ -4,11 +4,13 @@
 //! disk delays no election.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use klamm_log::fs::{LogFs, replace_file};
+use bytes::Bytes;
+use klamm_log::fs::LogFs;
 use klamm_metadata::{MetadataImage, MetadataProvenance, position_to_pb};
 use klamm_rpc::{LogLimiter, NodeIdentity};
 use klamm_types::Offset;
@@ -18,6 +20,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::ImageFile;
+use super::feed::Step;
+use super::image_file::WrittenImage;
 use crate::blocking::run_blocking;
 use crate::storage::log_dirs::LogDirs;
 
@@ -34,6 +38,8 @@ const CREATION_TIMEOUT: Duration = Duration::from_millis(200);
 const CREATION_PARTITIONS_MAX: usize = 2_000;
 /// How long a shutdown waits for the last write.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// If more changes than this wait for a slow disk, they are dropped, and the next write stores the whole image.
+const UNWRITTEN_BYTES_MAX: usize = 4 << 20;
 /// The minimum time between two log lines about failed writes.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -43,8 +49,11 @@ pub(crate) struct ImageStore {
     dirs: Arc<LogDirs>,
     identity: NodeIdentity,
     newest: watch::Sender<Arc<MetadataImage>>,
-    /// The position of the image on the disk. The lock is held during a write.
-    written: Mutex<MetadataProvenance>,
+    /// The entries that lead from the image of the last write to the newest one, and their size; `None` if unknown.
+    /// The lock is held while `newest` changes.
+    unwritten: Mutex<Option<(Vec<Bytes>, usize)>>,
+    /// The position of the image on the disk, and its file. The lock is held during a write.
+    written: Mutex<(MetadataProvenance, Option<WrittenImage>)>,
     /// The last offset of that image, for readers that must not wait for a write.
     written_offset: AtomicI64,
     failures: LogLimiter,
@@ -58,7 +67,8 @@ impl ImageStore {
             dirs,
             identity,
             newest: watch::Sender::default(),
-            written: Mutex::new(MetadataProvenance::EMPTY),
+            unwritten: Mutex::new(None),
+            written: Mutex::new((MetadataProvenance::EMPTY, None)),
             written_offset: AtomicI64::new(-1),
             failures: LogLimiter::new(FAILURE_INTERVAL),
         });
@@ -72,7 +82,7 @@ impl ImageStore {
             match ImageFile::read(self.fs.as_ref(), &path) {
                 // The image may be of a lost quorum: this node's controller can have joined the new one
                 // already.
-                Ok(file) if self.identity.quorum().was_bound_at_start() => self.offer(&Arc::new(file.image)),
+                Ok(file) if self.identity.quorum().was_bound_at_start() => self.offer(&Arc::new(file.image), None),
                 // Without meta.properties the node starts over, so no later start may use the image either.
                 Ok(_) => {
                     if let Err(error) = self.fs.rename(&path, &path.with_extension("former")) {
@@ -97,10 +107,23 @@ impl ImageStore {
         Offset(self.written_offset.load(Ordering::Acquire))
     }
 
+    pub(super) fn on_step(&self, step: &Step) {
+        let position = |image: &MetadataImage| (image.provenance, image.history.position());
+        let continues = position(step.delta.base()) == position(&self.newest());
+        self.offer(&step.image, step.entries.clone().filter(|_| continues));
+    }
+
     /// Keeps `image`, unless it is older than the stored one: after a start the broker replays the whole log.
-    pub(crate) fn offer(&self, image: &Arc<MetadataImage>) {
+    /// `entries` lead to it from the newest image so far.
+    fn offer(&self, image: &Arc<MetadataImage>, entries: Option<Bytes>) {
         if image.quorum_id.is_some() && image.history.includes(self.newest().history.position()) {
             self.identity.quorum().set_position(image.history.position().map(position_to_pb));
+            let mut unwritten = self.unwritten.lock();
+            *unwritten = unwritten.take().zip(entries).and_then(|((mut changes, bytes), entries)| {
+                let bytes = bytes + entries.len();
+                changes.push(entries);
+                (bytes <= UNWRITTEN_BYTES_MAX).then_some((changes, bytes))
+            });
             self.newest.send_replace(Arc::clone(image));
         }
     }
@@ -128,34 +151,53 @@ impl ImageStore {
         }
     }
 
-    /// Writes the newest image now.
+    /// Writes the newest image now, as one snapshot: earlier releases read nothing else.
     pub(crate) async fn close(self: &Arc<Self>) {
+        let rewrite = |store: &Self| {
+            let mut written = store.written.lock();
+            if written.1.take().is_some_and(|file| file.has_changes()) {
+                written.0 = MetadataProvenance::EMPTY;
+            }
+            drop(written);
+            store.write()
+        };
         // On a disk that hangs, the previous copy must do.
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.in_background(Self::write)).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.in_background(rewrite)).await;
     }
 
-    /// Writes the newest image to the first log directory that accepts it. Returns whether the image is on a
-    /// disk.
+    /// Writes the newest image, or the changes since the last write, to the first log directory that accepts them.
+    /// Returns whether the image is on a disk.
     fn write(&self) -> bool {
         let mut written = self.written.lock();
+        let mut unwritten = self.unwritten.lock();
         let image = MetadataImage::clone(&self.newest());
         let provenance = image.provenance;
-        if *written == provenance {
+        if written.0 == provenance {
             return true;
         }
-        let bytes = ImageFile { cluster_id: self.identity.cluster_id().to_owned(), image }.to_bytes();
-        for dir in self.dirs.statuses().into_iter().filter(|dir| dir.failure.is_none()) {
-            let path = dir.path.join(ImageFile::NAME);
-            let Err(error) = replace_file(self.fs.as_ref(), &path, &bytes) else {
-                *written = provenance;
-                self.written_offset.store(provenance.last_offset.0, Ordering::Release);
-                return true;
-            };
-            if let Some(held_back) = self.failures.take() {
+        let changes = unwritten.replace((Vec::new(), 0));
+        drop(unwritten);
+        let dirs = self.dirs.statuses().into_iter().filter(|dir| dir.failure.is_none());
+        let paths: Vec<_> = dirs.map(|dir| dir.path.join(ImageFile::NAME)).collect();
+        let file = written.1.take().filter(|file| paths.contains(&file.path));
+        let appended = file.zip(changes).and_then(|(file, (changes, _))| file.append(self.fs.as_ref(), changes));
+        let Some(file) = appended.or_else(|| self.rewrite(image, paths)) else { return false };
+        *written = (provenance, Some(file));
+        self.written_offset.store(provenance.last_offset.0, Ordering::Release);
+        true
+    }
+
+    fn rewrite(&self, image: MetadataImage, paths: Vec<PathBuf>) -> Option<WrittenImage> {
+        let file = ImageFile { cluster_id: self.identity.cluster_id().to_owned(), image };
+        paths.into_iter().find_map(|path| {
+            let written = file.write(self.fs.as_ref(), path.clone());
+            if let Err(error) = &written
+                && let Some(held_back) = self.failures.take()
+            {
                 warn!(path = %path.display(), %error, held_back, "cannot store this broker's copy of the metadata");
             }
-        }
-        false
+            written.ok()
+        })
     }
 
     /// `None` if the runtime is shutting down.

@@ -2,6 +2,7 @@
 //!
 //! Every controller with contact to the quorum serves it. Events are created only as fast as the follower
 //! reads them. If the log no longer has what a follower needs next, it gets a snapshot of the newest image.
+//! So does one that starts from nothing, unless the history is short.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ use crate::status::ControllerStatus;
 const EVENTS_AHEAD: usize = 4;
 /// The default maximum size of an event in bytes.
 const EVENT_BYTES_DEFAULT: usize = 1 << 20;
+/// A follower without metadata replays at most this many records, so that its start does not grow with the history.
+const REPLAYED_RECORDS_MAX: u64 = 10_000;
 /// The time without events after which a keep-alive is sent.
 const IDLE: Duration = Duration::from_millis(500);
 /// The time after which a controller without contact to the quorum ends a stream. The broker that reads the
@@ -150,7 +153,7 @@ impl Feed {
     /// Sends events until the stream ends. Returns the status for the follower if it is still connected.
     async fn feed(&mut self, previous_epoch: i64) -> Result<std::convert::Infallible, Option<Status>> {
         self.until_committed().await?;
-        if !self.has_same_history(previous_epoch).await {
+        if (self.next == 0 && self.is_history_long()) || !self.has_same_history(previous_epoch).await {
             self.send_snapshot().await.map_err(|Disconnected| None)?;
         }
         if self.next >= self.committed_end() {
@@ -175,6 +178,11 @@ impl Feed {
                 }
             }
         }
+    }
+
+    fn is_history_long(&self) -> bool {
+        let committed = self.committed.borrow();
+        committed.history.timelines().map(|timeline| timeline.records).fold(0, u64::saturating_add) > REPLAYED_RECORDS_MAX
     }
 
     fn committed_end(&self) -> u64 {

@@ -32,6 +32,10 @@ pub struct IndexedPattern<'a> {
 }
 
 impl<'a> IndexedPattern<'a> {
+    pub fn name(self) -> &'a str {
+        self.name
+    }
+
     /// The keys of the principal's ACLs.
     pub fn keys_of(self, principal: &'a str) -> impl Iterator<Item = &'a str> {
         let entries = self.index.entries.get(self.hash.extended(principal.as_bytes()));

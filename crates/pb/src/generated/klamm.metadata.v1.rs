@@ -691,6 +691,10 @@ pub struct StoredImage {
     /// Each an encoded `SnapshotPart`.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub parts: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Each an encoded `CommittedEntries`, to be replayed on the snapshot. Only a broker's copy has any, and releases up
+    /// to 0.5.0 ignore them.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowRequest {

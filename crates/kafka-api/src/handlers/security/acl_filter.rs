@@ -1,5 +1,8 @@
 //! Filters of DescribeAcls and DeleteAcls.
 
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
 use klamm_metadata::{ConfigResource, MetadataImage};
 use klamm_security::{
     AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
@@ -66,17 +69,51 @@ impl AclFilter {
             && is(self.permission.as_ref(), &entry.permission)
     }
 
-    /// The ACLs of `image` that it selects, ordered by pattern.
+    /// The ACLs of `image` that it selects, ordered by pattern. With a name or a principal, it visits only theirs.
     pub(crate) fn select(&self, image: &MetadataImage) -> Vec<AclBinding> {
+        let first_key = self.principal.as_ref().map(|principal| format!("{principal}\0")).unwrap_or_default();
         let mut selected = Vec::new();
-        for (resource, entries) in image.configs.resources() {
-            let ConfigResource::Acls(stored) = resource else { continue };
-            let Some(pattern) = ResourcePattern::from_stored_name(stored) else { continue };
-            let entries = entries.keys().filter_map(|key| AclEntry::from_stored_key(key));
-            let acls = entries.map(|entry| AclBinding { pattern: pattern.clone(), entry });
+        for (pattern, entries) in self.patterns(image, &first_key).into_values() {
+            let keys = entries.range::<str, _>((Bound::Included(first_key.as_str()), Bound::Unbounded));
+            let keys = keys.map(|(key, _)| key).take_while(|key| key.starts_with(&first_key));
+            let acls = keys.filter_map(|key| AclEntry::from_stored_key(key));
+            let acls = acls.map(|entry| AclBinding { pattern: pattern.clone(), entry });
             selected.extend(acls.filter(|acl| self.selects(acl)));
         }
         selected
+    }
+
+    /// The patterns that may have selected ACLs, with their entries, by their stored names.
+    fn patterns<'a>(
+        &self,
+        image: &'a MetadataImage,
+        first_key: &str,
+    ) -> BTreeMap<String, (ResourcePattern, &'a BTreeMap<String, String>)> {
+        let stored: Vec<String> = match &self.name {
+            Some(name) => self.stored_names(name, image),
+            None => {
+                let acls = image.configs.acls_from(first_key).take_while(|(key, _)| key.starts_with(first_key));
+                acls.map(|(_, stored)| stored.to_owned()).collect()
+            }
+        };
+        let found = stored.into_iter().filter_map(|stored| {
+            let entries = image.configs.resource(&ConfigResource::Acls(stored.clone()))?;
+            let pattern = ResourcePattern::from_stored_name(&stored)?;
+            Some((stored, (pattern, entries.as_ref())))
+        });
+        found.collect()
+    }
+
+    /// The stored names of the patterns that have this name, or may apply to it.
+    fn stored_names(&self, name: &str, image: &MetadataImage) -> Vec<String> {
+        let mut names = Vec::new();
+        for &resource in ResourceType::ALL {
+            let stored = |pattern, name: &str| ResourcePattern { resource, pattern, name: name.to_owned() }.stored_name();
+            let prefixed = stored(PatternType::Prefixed, name);
+            names.extend(image.configs.acl_index().prefixes_of(&prefixed).map(|found| found.name().to_owned()));
+            names.extend([name, ResourcePattern::EVERY].map(|name| stored(PatternType::Literal, name)));
+        }
+        names
     }
 }
 
@@ -105,14 +142,21 @@ mod tests {
             acl(PatternType::Prefixed, "ord"),
             acl(PatternType::Prefixed, "orders"),
         ];
+        let mut delta = klamm_metadata::MetadataDelta::new(MetadataImage::empty());
+        for acl in &acls {
+            for entry in [acl.entry.clone(), AclEntry { principal: "User:ab".to_owned(), ..acl.entry.clone() }] {
+                let resource = ConfigResource::Acls(acl.pattern.stored_name());
+                let value = Some(String::new());
+                let record = klamm_metadata::MetadataRecord::ConfigChanged { resource, key: entry.stored_key(), value };
+                delta.replay(&record).unwrap();
+            }
+        }
         let selected = |code, name: Option<&str>| {
             let pattern = PatternFilter::from_code(code).unwrap();
             let filter = AclFilter { pattern, name: name.map(str::to_owned), ..AclFilter::default() };
-            acls.iter()
-                .enumerate()
-                .filter(|(_, acl)| filter.selects(acl))
-                .map(|(at, _)| at)
-                .collect::<Vec<_>>()
+            let of_one = AclFilter { principal: Some("User:a".to_owned()), ..filter.clone() }.select(delta.image());
+            assert_eq!(filter.select(delta.image()).len(), 2 * of_one.len());
+            (0..acls.len()).filter(|at| of_one.contains(&acls[*at])).collect::<Vec<_>>()
         };
         assert_eq!(selected(ANY, Some("orders")), [0, 3]);
         assert_eq!(selected(MATCH, Some("orders")), [0, 1, 2, 3]);

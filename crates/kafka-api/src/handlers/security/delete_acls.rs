@@ -14,6 +14,7 @@ use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
 use crate::handlers::security::acl_filter::{AclFilter, PatternFilter, any_or};
 use crate::handlers::security::change::change_acls;
+use crate::server::blocking::spawn_for_client;
 
 pub(crate) struct DeleteAclsHandler {
     cluster: Arc<Cluster>,
@@ -39,8 +40,12 @@ fn filter(filter: DeleteAclsFilter) -> Option<AclFilter> {
 
 async fn delete(cluster: &Arc<Cluster>, filters: Vec<DeleteAclsFilter>) -> Vec<DeleteAclsFilterResult> {
     let image = cluster.metadata.image();
-    let selected: Vec<Option<Vec<AclBinding>>> =
-        filters.into_iter().map(|item| filter(item).map(|filter| filter.select(&image))).collect();
+    let filters: Vec<_> = filters.into_iter().map(filter).collect();
+    let count = filters.len();
+    let select = move || filters.into_iter().map(|filter| Some(filter?.select(&image))).collect::<Vec<_>>();
+    let Ok(selected) = spawn_for_client(select).await else {
+        return vec![failed(ErrorCode::UnknownServerError); count];
+    };
     let outcome_of = change_acls(cluster, selected.iter().flatten().flatten().collect(), None).await;
     let result = |selected: Option<Vec<AclBinding>>| match selected {
         Some(acls) => DeleteAclsFilterResult {

@@ -11,7 +11,9 @@ use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::security::acl_filter::{AclFilter, PatternFilter, any_or};
+use crate::server::blocking::spawn_for_client;
 
+#[derive(Clone)]
 pub(crate) struct DescribeAclsHandler {
     cluster: Arc<Cluster>,
 }
@@ -82,6 +84,8 @@ impl Handler for DescribeAclsHandler {
         _: RequestContext,
         request: DescribeAclsRequest,
     ) -> PendingResponse<DescribeAclsResponse> {
-        PendingResponse::ready(Response::Message(self.describe(request)))
+        let handler = self.clone();
+        let described = spawn_for_client(move || handler.describe(request));
+        PendingResponse::later(async { described.await.map_or(Response::CloseConnection, Response::Message) })
     }
 }
