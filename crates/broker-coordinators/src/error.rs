@@ -21,7 +21,9 @@ pub enum CoordinatorError {
     #[error("the coordinator's records were not committed in time")]
     TimedOut,
     /// The records cannot be stored: they are larger than `max.message.bytes`. Kafka: UNKNOWN_SERVER_ERROR.
-    #[error("the coordinator's records cannot be stored")]
+    #[error(
+        "the coordinator's records are too large: the limits are max.message.bytes of its internal topic, and 64 MiB before compression"
+    )]
     Unstorable,
     /// The producer of a transaction was fenced. Kafka: INVALID_PRODUCER_EPOCH.
     #[error("the producer was fenced")]

@@ -327,7 +327,9 @@ async fn nothing_remains_of_a_refused_append() {
 async fn records_beyond_the_topics_limit_fail_alone() {
     let all = Coordinators::of(&[1], &[("max.message.bytes", "1000")]).await;
     all.put(1, "a", "1").await;
-    let large = all.ask(1, Request::Put("a".to_owned(), "x".repeat(1_000)));
+    let mut chance = klamm_types::SplitMix64::new(1);
+    let incompressible = (0..200).map(|_| chance.next_u64().to_string()).collect();
+    let large = all.ask(1, Request::Put("a".to_owned(), incompressible));
     let small = all.ask(1, Request::Put("b".to_owned(), "2".to_owned()));
     assert_eq!(large.done().await, Err(CoordinatorError::Unstorable));
     assert_eq!(small.done().await, Ok(some("2")));

@@ -234,10 +234,10 @@ impl<S: Shard> ActiveShard<S> {
         if producer.is_some() {
             self.open.batches = self.host.batches(producer);
         }
-        if self.open.batches.add(records, wall, atomicity).is_err() {
+        if let Err(reason) = self.open.batches.add(&records, wall, atomicity) {
             tracing::warn!(
-                partition = %self.host.partition.partition(),
-                "records of one coordinator operation exceed max.message.bytes"
+                partition = %self.host.partition.partition(), %reason,
+                "the records of one coordinator operation are too large"
             );
             self.state = before;
             self.next_tick_min = self.tick_retry_time();

@@ -31,8 +31,7 @@ const VERSION_WITH_HANDSHAKE: i16 = 4;
 const VERSION_WITH_SKIP_ASSIGNMENT: i16 = 9;
 
 /// The maximum size of all subscriptions in a JoinGroup, with the names of their protocols. They stay in
-/// memory until the member's session ends, which may take half an hour. The group's record has one of them
-/// for each member, and is limited to 1 MB by default.
+/// memory until the member's session ends, which may take half an hour.
 const SUBSCRIPTIONS_BYTES_MAX: usize = 8 << 20;
 
 /// The maximum length of the client or instance id in a member id. Member ids must fit into a protocol

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use klamm_broker_coordinators::Groups;
+use klamm_broker_coordinators::{CoordinatorError, Groups};
 use klamm_coordinator::group::GroupRequest;
-use klamm_protocol::VersionRange;
+use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use crate::dispatch::context::RequestContext;
@@ -39,7 +39,10 @@ impl Handler for ConsumerGroupHeartbeatHandler {
             let response = asked.response(picked!(ConsumerHeartbeat)).await;
             Response::Message(response.unwrap_or_else(|code| ConsumerGroupHeartbeatResponse {
                 error_code: code.code(),
-                error_message: Some(code.message().to_owned()),
+                error_message: Some(match code {
+                    ErrorCode::UnknownServerError => CoordinatorError::Unstorable.to_string(),
+                    _ => code.message().to_owned(),
+                }),
                 ..ConsumerGroupHeartbeatResponse::default()
             }))
         })
