@@ -1,11 +1,13 @@
-//! The effective values of `max.connections.per.ip` and its overrides, which are valid only together.
+//! The effective values of `max.connections`, and of `max.connections.per.ip` and its overrides, which are valid only
+//! together.
 
 use crate::text::host_limits::{Host, read_host_limits};
 use crate::{BrokerLayers, Table, ValueError, keys};
 
-/// How many connections one address may have to a broker.
+/// How many connections a broker accepts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectionLimits {
+    pub total: u32,
     /// The limit of an address without an override.
     pub per_address: u32,
     /// In the order of the setting.
@@ -13,7 +15,7 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// The names of the two settings.
+    /// The names of the two settings for addresses.
     pub const SETTINGS: [&str; 2] =
         [keys::MAX_CONNECTIONS_PER_IP.name(), keys::MAX_CONNECTIONS_PER_IP_OVERRIDES.name()];
 
@@ -22,11 +24,12 @@ impl ConnectionLimits {
     /// # Errors
     /// The limit is 0 and there are no overrides. Kafka refuses that too, since no client could connect.
     pub fn of(layers: BrokerLayers<'_>) -> Result<Self, ValueError> {
-        let [per_address, overrides] = Self::SETTINGS.map(|name| {
-            Table::Server.find(name).and_then(|setting| layers.resolve(setting).value).unwrap_or_default()
-        });
-        // The layers leave out invalid values, so both texts can be parsed.
+        let value =
+            |name| Table::Server.find(name).and_then(|setting| layers.resolve(setting).value).unwrap_or_default();
+        let [per_address, overrides] = Self::SETTINGS.map(value);
+        // The layers leave out invalid values, so all texts can be parsed.
         let limits = Self {
+            total: value(keys::MAX_CONNECTIONS.name()).parse().unwrap_or(u32::MAX),
             per_address: per_address.parse().unwrap_or(u32::MAX),
             overrides: read_host_limits(&overrides).unwrap_or_default(),
         };
@@ -55,13 +58,14 @@ mod tests {
         started_with.set(overrides, "a:1").unwrap();
         let own = layer(per_address, " 0");
         let layers = BrokerLayers { own: &own, all: &(), started_with: &started_with };
-        let expected = ConnectionLimits { per_address: 0, overrides: vec![(Host::Name("a".to_owned()), 1)] };
+        let total = 2_147_483_647;
+        let expected = ConnectionLimits { total, per_address: 0, overrides: vec![(Host::Name("a".to_owned()), 1)] };
         assert_eq!(ConnectionLimits::of(layers), Ok(expected));
 
         let emptied = layer(overrides, "");
         let error = ConnectionLimits::of(BrokerLayers { all: &emptied, ..layers }).unwrap_err();
         assert!(error.name == per_address && error.allowed.contains(overrides), "{error}");
         let unlimited = ConnectionLimits::of(BrokerLayers { own: &(), all: &emptied, ..layers });
-        assert_eq!(unlimited, Ok(ConnectionLimits { per_address: 2_147_483_647, overrides: Vec::new() }));
+        assert_eq!(unlimited, Ok(ConnectionLimits { total, per_address: 2_147_483_647, overrides: Vec::new() }));
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod blocking;
 pub(crate) mod config;
+pub(crate) mod connection_slots;
 pub(crate) mod listener;
 pub(crate) mod live_transports;
 pub(crate) mod metrics;

@@ -15,3 +15,4 @@ pub(crate) mod sources;
 #[cfg(test)]
 pub(crate) mod test_node;
 pub(crate) mod tier;
+mod unread;

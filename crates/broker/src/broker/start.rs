@@ -28,7 +28,7 @@ use crate::controller::offline_reporter::OfflineReporter;
 use crate::controller::producer_ids::{ControllerBlocks, ProducerIds};
 use crate::controller::store_reporter::StoreReporter;
 use crate::controller::trash_watch::TrashWatch;
-use crate::metadata::{ImageStore, LoaderFault, MetadataCache, MetadataLoader, MetadataPublisher};
+use crate::metadata::{ImageFile, ImageStore, LoaderFault, MetadataCache, MetadataLoader, MetadataPublisher};
 use crate::metrics::BrokerMetrics;
 use crate::partition::{PartitionContext, SessionLease};
 use crate::peers::BrokerPeers;
@@ -223,10 +223,14 @@ impl StartingBroker {
 
 async fn open_dirs(
     fs: Arc<dyn LogFs>,
-    config: BrokerConfig,
+    mut config: BrokerConfig,
     clock: Clock,
 ) -> Result<Arc<LogDirs>, BrokerStartError> {
-    let opening = run_blocking(move || LogDirs::open(fs, &config, clock.wall()));
+    let opening = run_blocking(move || {
+        config.recovery_threads_per_dir =
+            dynamic_recovery_threads(fs.as_ref(), &config).unwrap_or(config.recovery_threads_per_dir);
+        LogDirs::open(fs, &config, clock.wall())
+    });
     match opening.await {
         Ok(opened) => Ok(Arc::new(opened?)),
         Err(failure) => match failure.try_into_panic() {
@@ -234,6 +238,12 @@ async fn open_dirs(
             Err(_) => Err(BrokerStartError::Interrupted),
         },
     }
+}
+
+/// Logs are recovered before any metadata arrives, so this value comes from the broker's copy.
+fn dynamic_recovery_threads(fs: &dyn LogFs, config: &BrokerConfig) -> Option<usize> {
+    let file = config.log_dirs.iter().find_map(|dir| ImageFile::read(fs, &dir.join(ImageFile::NAME)).ok())?;
+    file.image.configs.of_broker(config.node_id, "num.recovery.threads.per.data.dir")?.parse().ok()
 }
 
 /// Connections between the parts of a broker.

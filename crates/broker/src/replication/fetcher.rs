@@ -60,6 +60,11 @@ pub trait Peers: Send + Sync + fmt::Debug {
     /// dead. Must not block.
     fn on_stream_broken(&self, broker: BrokerId, broker_epoch: BrokerEpoch);
 
+    /// The dynamic value of `num.replica.fetchers`, if there is one.
+    fn streams_per_leader(&self) -> Option<usize> {
+        None
+    }
+
     /// `follower.replication.throttled.rate`: bytes a second that this broker may fetch for replicas that
     /// their topics' `follower.replication.throttled.replicas` name; `None` for any number.
     fn follower_rate(&self) -> Option<u64> {
@@ -162,12 +167,14 @@ pub struct ReplicaFetchers {
 struct Shared {
     context: Arc<Context>,
     runtime: Handle,
-    shutdown: CancellationToken,
     sessions: Mutex<Sessions>,
 }
 
 #[derive(Debug)]
 struct Sessions {
+    streams_per_leader: usize,
+    /// Ends the tasks of these sessions.
+    closing: CancellationToken,
     by_stream: HashMap<(BrokerId, usize), Arc<Session>>,
     /// `None` once stopped.
     tasks: Option<JoinSet<()>>,
@@ -191,11 +198,15 @@ impl ReplicaFetchers {
             throttle: Throttle::new(),
             move_throttle: MoveThrottle::new(),
         });
-        let sessions = Sessions { by_stream: HashMap::new(), tasks: Some(JoinSet::new()) };
+        let sessions = Sessions {
+            streams_per_leader: context.config.streams_per_leader,
+            closing: CancellationToken::new(),
+            by_stream: HashMap::new(),
+            tasks: Some(JoinSet::new()),
+        };
         let shared = Shared {
             context,
             runtime: Handle::current(),
-            shutdown: CancellationToken::new(),
             sessions: Mutex::new(sessions),
         };
         Self { shared: Arc::new(shared) }
@@ -205,17 +216,18 @@ impl ReplicaFetchers {
     /// tasks have ended.
     pub async fn stop(&self) {
         let tasks = self.shared.sessions().tasks.take();
-        self.shared.shutdown.cancel();
+        self.shared.sessions().closing.cancel();
         if let Some(tasks) = tasks {
             tasks.join_all().await;
         }
         self.shared.sessions().by_stream.clear();
     }
 
-    /// Probes the connections of all streams. Never completes.
+    /// Probes the connections of all streams, and applies changes of their number. Never completes.
     pub(crate) async fn probe_streams(self) {
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;
+            self.shared.apply_stream_count();
             let sessions: Vec<_> = self.shared.sessions().by_stream.values().cloned().collect();
             for session in sessions {
                 session.probe();
@@ -249,16 +261,27 @@ impl Shared {
         self.sessions.lock()
     }
 
+    /// After a change, all sessions end. Their fetches fail, and are repeated on the new streams.
+    fn apply_stream_count(&self) {
+        let count = self.context.peers.streams_per_leader().unwrap_or(self.context.config.streams_per_leader);
+        let mut sessions = self.sessions();
+        if std::mem::replace(&mut sessions.streams_per_leader, count) != count {
+            tracing::info!(count, "num.replica.fetchers has changed; reopening the replication streams");
+            sessions.by_stream.clear();
+            std::mem::take(&mut sessions.closing).cancel();
+        }
+    }
+
     /// The session for this partition's fetches from `leader`, which is started if necessary; `None` after
     /// the stop.
     fn session(&self, leader: BrokerId, key: PartitionKey) -> Option<Arc<Session>> {
-        let stream = key.stream(self.context.config.streams_per_leader);
-        let Sessions { by_stream, tasks } = &mut *self.sessions();
+        let Sessions { streams_per_leader, closing, by_stream, tasks } = &mut *self.sessions();
+        let stream = key.stream(*streams_per_leader);
         let tasks = tasks.as_mut()?;
         let session = by_stream.entry((leader, stream)).or_insert_with(|| {
             let session = Arc::new(Session::new(leader, self.context.batch_memory.clone()));
             let task = SessionTask::new(Arc::clone(&session), Arc::clone(&self.context));
-            tasks.spawn_on(essential("a fetcher", task.run(self.shutdown.clone())), &self.runtime);
+            tasks.spawn_on(essential("a fetcher", task.run(closing.clone())), &self.runtime);
             session
         });
         Some(Arc::clone(session))
@@ -268,9 +291,11 @@ impl Shared {
 impl FollowerFetches for ReplicaFetchers {
     fn send(&self, partition: &PartitionHandle, id: FetchId, leader: BrokerId, fetch: FollowerFetch) {
         let key = PartitionKey::of(partition);
-        if let Some(session) = self.shared.session(leader, key) {
-            session.send(key, partition.clone(), id, fetch, self.shared.context.admit(partition));
-        }
+        let admission = self.shared.context.admit(partition);
+        // A session may end between the two calls. The next one is then a new session.
+        while let Some(session) = self.shared.session(leader, key)
+            && !session.try_send(key, partition.clone(), id, fetch, admission)
+        {}
     }
 
     fn report_flushed(&self, partition: &PartitionHandle, leader: BrokerId, fetch: FollowerFetch) {

@@ -145,7 +145,7 @@ impl LogDirs {
     }
 
     /// Whether every directory in service is cordoned.
-    pub(crate) fn is_cordoned(&self) -> bool {
+    pub fn is_cordoned(&self) -> bool {
         let dirs = self.manager.directories();
         let mut in_service = dirs.iter().filter(|(_, state)| state.is_ok()).peekable();
         in_service.peek().is_some() && in_service.all(|(dir, _)| dir.is_cordoned())

@@ -10,7 +10,6 @@ use klamm_log::fs::descriptors::is_reserved;
 use klamm_types::Backoff;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -20,6 +19,7 @@ use crate::dispatch::context::{ClientSoftware, ConnectionEnd, Peer};
 use crate::dispatch::table::BoxFuture;
 use crate::errors::ListenerError;
 use crate::login::session::ListenerSecurity;
+use crate::server::connection_slots::TakenSlot;
 use crate::server::new_client::serve_client;
 use crate::server::open_connections::ConnectionSlot;
 use crate::server::pending_connections::PendingConnection;
@@ -327,7 +327,7 @@ fn note_panic(server: &SocketServer, ended: Result<(), JoinError>) {
 }
 
 /// A connection's slots under `max.connections` and `max.connections.per.ip`.
-type ClientSlots = (OwnedSemaphorePermit, ConnectionSlot<IpAddr>);
+type ClientSlots = (TakenSlot, ConnectionSlot<IpAddr>);
 
 struct Served {
     socket: TcpStream,
@@ -355,7 +355,7 @@ async fn accept_one(
     shared: bool,
     backoff: &mut Backoff,
 ) -> Option<Accepted> {
-    let slot = if shared { None } else { Some(server.connection_slot().await?) };
+    let slot = if shared { None } else { Some(server.connections.take().await) };
     let (socket, address) = match socket.accept().await {
         // A dual-stack socket reports IPv4 clients under IPv4-mapped IPv6 addresses.
         Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
@@ -424,7 +424,7 @@ async fn sort(
         sorted = sorter.sort(socket) => Some(sorted?),
         () = unsorted.displaced() => None,
     };
-    let slot = socket.as_ref().and_then(|_| server.try_connection_slot());
+    let slot = socket.as_ref().and_then(|_| server.connections.try_take());
     // The refusal is counted before the socket is closed.
     if slot.is_none() {
         server.metrics.refused_full();

@@ -11,7 +11,7 @@ use klamm_protocol::ApiKey;
 use klamm_security::LoggedRejections;
 use klamm_types::DurationCounts;
 use parking_lot::RwLock;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::dispatch::context::ConnectionId;
 use crate::dispatch::key_of;
@@ -25,6 +25,7 @@ use crate::scheduling::pool::FairPool;
 use crate::scheduling::turns::Turns;
 use crate::scheduling::write_window::WriteWindow;
 use crate::server::config::{AddressLimits, ConfigError, SocketServerConfig};
+use crate::server::connection_slots::ConnectionSlots;
 use crate::server::live_transports::LiveTransports;
 use crate::server::metrics::{RequestCounts, SocketServerCounts, SocketServerMetrics};
 use crate::server::open_connections::{ConnectionSlot, OpenConnections};
@@ -57,7 +58,7 @@ pub struct SocketServer {
     pub(crate) accounts: Accounts,
     pub(crate) metrics: SocketServerMetrics,
     pub(crate) request_counts: RequestCounts,
-    connections: Arc<Semaphore>,
+    pub(crate) connections: ConnectionSlots,
     pub(crate) unsorted: PendingConnections,
     pub(crate) handshakes: PendingConnections,
     pub(crate) transports: LiveTransports,
@@ -126,7 +127,7 @@ impl SocketServer {
             accounts: Accounts::default(),
             metrics: SocketServerMetrics::default(),
             request_counts: RequestCounts::of(&table),
-            connections: Arc::new(Semaphore::new(config.connections_max.min(Semaphore::MAX_PERMITS))),
+            connections: ConnectionSlots::new(config.connections_max),
             unsorted: PendingConnections::new(UNSORTED_CONNECTIONS_MAX),
             handshakes: PendingConnections::new(HANDSHAKES_MAX),
             transports: LiveTransports::default(),
@@ -158,6 +159,11 @@ impl SocketServer {
     /// Replaces the limits for new connections. As in Kafka, open ones stay, and count towards the new limits.
     pub fn set_address_limits(&self, limits: AddressLimits) {
         *self.address_limits.write() = limits;
+    }
+
+    /// Replaces `max.connections` in the same way.
+    pub fn set_connections_max(&self, max: usize) {
+        self.connections.set_max(max);
     }
 
     /// A broker that is cut off from the cluster cannot name the new leaders, so it closes connections; clients then ask
@@ -240,17 +246,6 @@ impl SocketServer {
     /// What each client has taken since the last call.
     pub fn take_usage(&self) -> Vec<(ClientName, Usage)> {
         self.accounts.take_usage()
-    }
-
-    /// Waits until `max.connections` allows another connection.
-    pub(crate) async fn connection_slot(&self) -> Option<OwnedSemaphorePermit> {
-        // This fails only if the semaphore is closed, which never happens.
-        self.connections.clone().acquire_owned().await.ok()
-    }
-
-    /// A slot for another connection. `None` if `max.connections` is reached.
-    pub(crate) fn try_connection_slot(&self) -> Option<OwnedSemaphorePermit> {
-        self.connections.clone().try_acquire_owned().ok()
     }
 
     /// A slot for a connection from `address`. `None` if the limit of that address is reached.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use klamm_types::TopicName;
+use klamm_types::{BrokerId, TopicName};
 
 use super::acl_index::AclIndex;
 use crate::{ClusterStateKey, ConfigResource, PersistentMap};
@@ -25,6 +25,12 @@ impl ConfigurationsImage {
     /// The value of `key` that `resource` itself has; no default of any kind is looked up.
     pub fn value(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
         self.resources.get(resource)?.get(key).map(String::as_str)
+    }
+
+    /// The dynamic value of `key` for `broker`: its own, or else that for all brokers.
+    pub fn of_broker(&self, broker: BrokerId, key: &str) -> Option<&str> {
+        let own = self.value(&ConfigResource::Broker(broker), key);
+        own.or_else(|| self.value(&ConfigResource::BrokerDefault, key)).map(str::trim)
     }
 
     /// The settings of `resource`, ordered by name; `None` if it has none.

@@ -1,4 +1,4 @@
-//! Applies `max.connections.per.ip` and its overrides to a running broker, and resolves their host names.
+//! Applies `max.connections`, `max.connections.per.ip` and its overrides to a running broker, and resolves their host names.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -102,6 +102,7 @@ impl LimitUpdater {
         };
         // A node does not start with invalid limits.
         let Some(limits) = limits.cloned().or_else(fallback) else { return };
+        self.socket_server.set_connections_max(limits.total as usize);
         self.socket_server.set_address_limits(by_address(&limits, resolved));
         *resolved = resolve(&limits, resolved).await;
         self.socket_server.set_address_limits(by_address(&limits, resolved));
@@ -156,6 +157,6 @@ mod tests {
         let overrides = vec![(Host::Address(first), 1), (name("app"), 2), (name("unresolved"), 3)];
         let resolved = Resolved::from([("app".to_owned(), vec![first, second, third])]);
         let expected = AddressLimits { default: 0, overrides: [(first, 1), (second, 2), (third, 2)].into() };
-        assert_eq!(by_address(&ConnectionLimits { per_address: 0, overrides }, &resolved), expected);
+        assert_eq!(by_address(&ConnectionLimits { total: 9, per_address: 0, overrides }, &resolved), expected);
     }
 }

@@ -19,7 +19,7 @@ use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::memory::fit_defaults;
 use crate::settings::node_config::{InitialControllers, NodeConfig};
 use crate::settings::sources::{LoadedSettings, Sources};
-use crate::settings::tier;
+use crate::settings::{tier, unread};
 use crate::storage::was_open_by_default;
 
 /// Valid settings, as far as this can be checked without access to disks and sockets.
@@ -44,6 +44,9 @@ impl CheckedSettings {
         let mut config = NodeConfig::new(&loaded)?;
         InitialControllers::apply_stored(&mut config)?;
         tier::check(&loaded, config.roles)?;
+        for notice in unread::of_missing_role(&config, loaded.notices.iter().map(|(_, notice)| notice)) {
+            loaded.unknown.push((loaded.origin(&notice.name), notice));
+        }
         let derived = DerivedSettings::new(&loaded)?;
         let levels = Levels::read(&config.log_level)
             .map_err(|error| loaded.unfit(keys::KLAMM_LOG_LEVEL, format!("cannot be used: {error}")))?;

@@ -50,7 +50,7 @@ pub struct LoadedSettings {
     pub settings: ServerSettings,
     /// Settings that were accepted and have no effect.
     pub notices: Vec<(Origin, Notice)>,
-    /// Names that are not settings of a node and were allowed.
+    /// Names that are not settings of this node and were allowed.
     pub unknown: Vec<(Origin, Notice)>,
     /// The JAAS file that `KAFKA_OPTS` names.
     pub(crate) jaas_file: Option<PathBuf>,

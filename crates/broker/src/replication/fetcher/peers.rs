@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_metadata::ConfigResource;
 use klamm_pb::controller::v1::{DeathEvidence, ReportDeathRequest};
 use klamm_rpc::NodeAddress;
 use klamm_types::{BrokerEpoch, BrokerId};
@@ -100,10 +99,13 @@ impl Peers for MetadataPeers {
 
     fn skips_tiered(&self) -> bool {
         let image = self.metadata.image();
-        let own =
-            [ConfigResource::Broker(self.controller.identity().node_id()), ConfigResource::BrokerDefault];
-        let set = own.iter().find_map(|resource| image.configs.resource(resource)?.get(SKIPS_TIERED));
-        set.map_or(self.skips_tiered, |value| value.trim().eq_ignore_ascii_case("true"))
+        let set = image.configs.of_broker(self.controller.identity().node_id(), SKIPS_TIERED);
+        set.map_or(self.skips_tiered, |value| value.eq_ignore_ascii_case("true"))
+    }
+
+    fn streams_per_leader(&self) -> Option<usize> {
+        let image = self.metadata.image();
+        image.configs.of_broker(self.controller.identity().node_id(), "num.replica.fetchers")?.parse().ok()
     }
 
     fn follower_rate(&self) -> Option<u64> {

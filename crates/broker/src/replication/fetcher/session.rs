@@ -63,6 +63,7 @@ struct State {
     failure: Option<(Instant, String)>,
     /// Whether a request is to be sent even if it is empty.
     wants_probe: bool,
+    has_ended: bool,
 }
 
 impl Session {
@@ -73,27 +74,32 @@ impl Session {
             waker: None,
             failure: None,
             wants_probe: false,
+            has_ended: false,
         };
         Self { leader, state: Mutex::new(state), has_fetches: Notify::new() }
     }
 
     /// Takes over a fetch, to be sent at once or when the throttle allows it. Called with the partition's
-    /// lock held.
-    pub(crate) fn send(
+    /// lock held. Returns false if the session has ended.
+    pub(crate) fn try_send(
         &self,
         key: PartitionKey,
         partition: PartitionHandle,
         id: FetchId,
         fetch: FollowerFetch,
         admission: Admission,
-    ) {
+    ) -> bool {
         let mut state = self.state();
+        if state.has_ended {
+            return false;
+        }
         let is_to_send = state.fetches.add(key, partition, id, fetch, admission);
         if admission == Admission::Held || is_to_send && state.waker.is_none() {
             self.has_fetches.notify_one();
         } else if is_to_send {
             wake(state);
         }
+        true
     }
 
     /// Sends the higher flushed offset of a fetch. Called with the partition's lock held.
@@ -305,6 +311,7 @@ impl SessionTask {
             () = self.keep_up() => {}
         }
         self.session.end_stream();
+        self.session.state().has_ended = true;
         let left = self.session.state().fetches.take_all();
         for fetch in left {
             fetch.partition.on_fetch_answer(fetch.id, FetchOutcome::Unreachable);

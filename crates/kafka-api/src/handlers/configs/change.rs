@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::backup::Backups;
+use klamm_rpc::Deadline;
 use klamm_broker::storage::cordon;
 use klamm_broker_coordinators::DeadLetterConfig;
 use klamm_config::{dead_letters, keys};
@@ -36,6 +37,8 @@ pub use key_stores::KeyStores;
 
 /// The time limit for a change. The requests have no field for it.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a response waits for the controller to learn of a cordon.
+const CORDON_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The requested changes of one resource.
 #[derive(Clone, Debug)]
@@ -137,13 +140,37 @@ impl ConfigChanges {
             };
             outcomes.push((kind, name, result));
         }
+        let own = self.cluster.broker.to_string();
+        let is_of_this_broker = |resource: &AlterResource| {
+            resource.resource_type == i32::from(ResourceType::Broker) && resource.resource_name == own
+        };
+        let may_change_cordon = resources.iter().any(is_of_this_broker);
         let results = self.submit(resources, validate_only).await;
+        if may_change_cordon {
+            self.until_cordon_applies().await;
+        }
         for (place, result) in places.into_iter().zip(results) {
             if let Some(outcome) = outcomes.get_mut(place) {
                 outcome.2 = result;
             }
         }
         outcomes
+    }
+
+    /// The controller learns of a cordon from this broker's next report. A topic that is created after the response must
+    /// already respect it.
+    async fn until_cordon_applies(&self) {
+        let Some(plane) = &self.plane else { return };
+        let deadline = Deadline::after(CORDON_TIMEOUT);
+        loop {
+            let image = self.cluster.metadata.image();
+            let known = image.cluster.broker(self.cluster.broker);
+            if known.is_none_or(|known| known.cordoned == plane.replicas.log_dirs().is_cordoned())
+                || !self.cluster.metadata.applied(image.provenance.last_offset.next(), deadline).await
+            {
+                return;
+            }
+        }
     }
 
     async fn claim_store(&self, change: &ResourceChange, validate_only: bool) -> Result<(), ApiError> {
