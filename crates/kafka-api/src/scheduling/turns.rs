@@ -36,6 +36,8 @@ pub(crate) struct Turns {
     threads: usize,
     /// How much of the current time slice is used, in nanoseconds.
     used: AtomicU64,
+    /// What the last connection without a login has cost until it had its name, in nanoseconds.
+    naming_cost: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -78,7 +80,12 @@ impl Turns {
     pub(crate) fn new(threads: usize) -> Arc<Self> {
         let waiting = FairQueue::new(nanos(CREDIT));
         let state = State { waiting, wait_time: WaitTime::after(BURST_MAX), granted: 0, yielding: 0 };
-        Arc::new(Self { threads, used: AtomicU64::new(0), state: Mutex::new(state) })
+        Arc::new(Self {
+            threads,
+            used: AtomicU64::new(0),
+            naming_cost: AtomicU64::new(0),
+            state: Mutex::new(state),
+        })
     }
 
     pub(crate) fn wait_time(&self) -> Duration {
@@ -86,6 +93,9 @@ impl Turns {
     }
 
     /// Polls `work` only in the turns of `client`. A turn is paid for in the queue for the next one.
+    ///
+    /// A new connection pays in advance, while it still counts among the unnamed ones. Otherwise those would cost nothing
+    /// and always go first: clients that time out would open connections faster than their share can close them.
     pub(crate) async fn run<T>(
         self: &Arc<Self>,
         client: &Client,
@@ -93,7 +103,9 @@ impl Turns {
         mut work: Pin<&mut (dyn Future<Output = T> + Send)>,
     ) -> T {
         let mut flow = Flow::default();
-        let mut unpaid = login.as_ref().map_or(0, Login::take_debt);
+        let mut naming_cost = (login.is_none() && !client.is_named()).then_some(0);
+        let mut prepaid = naming_cost.map_or(0, |_| self.naming_cost.load(Ordering::Relaxed));
+        let mut unpaid = login.as_ref().map_or(prepaid, Login::take_debt);
         loop {
             flow.path = client.path();
             flow.request_cost = Some(client.request_cost());
@@ -105,7 +117,12 @@ impl Turns {
             client.on_thread_time(cost);
             let yielding = self.spend(cost);
             login = login.filter(|_| !client.is_named());
-            unpaid = login.as_mut().map_or(cost, |login| login.on_turn_ended(cost));
+            unpaid = login.as_mut().map_or(cost.saturating_sub(prepaid), |login| login.on_turn_ended(cost));
+            prepaid = prepaid.saturating_sub(cost);
+            naming_cost = naming_cost.map(|spent| nanos(SLICE).min(spent + cost));
+            if let Some(spent) = naming_cost.take_if(|_| client.is_named()) {
+                self.naming_cost.store(spent, Ordering::Relaxed);
+            }
             if yielding.is_some() {
                 tokio::task::yield_now().await;
             } else if polled.is_pending() {

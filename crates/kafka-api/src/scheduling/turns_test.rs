@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, yield_now};
 
 use super::*;
-use crate::scheduling::accounts::Accounts;
+use crate::scheduling::accounts::{Accounts, ClientName};
 use crate::scheduling::codec_threads::CodecThreads;
 use crate::scheduling::logins::Logins;
 
@@ -126,6 +126,30 @@ async fn logins_that_begin_finish_before_many_others_begin() {
     }
     let longest = storm.join_all().await.into_iter().max().unwrap();
     assert!(longest <= 60, "a login lasted for {longest} of {} turns", 5 * CROWD);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_storm_of_new_connections_does_not_starve_an_established_one() {
+    let bed = Bed::new();
+    let connect = |bed: Bed, client_id: &'static str, turns: usize| async move {
+        let client = Client::new(&bed.accounts, "CLIENTS".into(), CodecThreads::new(1));
+        let name =
+            ClientName { listener: "CLIENTS".into(), user: Some("u".into()), client_id: client_id.into() };
+        let work = async {
+            client.set_name(&bed.accounts, name);
+            for _ in 0..turns {
+                bed.work().await;
+            }
+        };
+        bed.turns.run(&client, None, pin!(work)).await;
+        bed.worked()
+    };
+    let established = tokio::spawn(connect(bed.clone(), "steady", 20));
+    bed.pass(2).await;
+    let storm: JoinSet<_> = (0..CROWD).map(|_| connect(bed.clone(), "impatient", 1)).collect();
+    let all_turns = established.await.unwrap();
+    assert!(all_turns < CROWD / 2, "its 20 turns ended after {all_turns}");
+    storm.join_all().await;
 }
 
 #[tokio::test(start_paused = true)]
