@@ -239,6 +239,25 @@ async fn a_request_for_many_partitions_waits_only_while_there_is_memory_for_it()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_that_gets_no_turn_on_the_disk_returns_only_the_other_partitions() {
+    let test = TestBroker::new().await;
+    test.set("segment.bytes", "1048576").await;
+    let large = "v".repeat(600_000);
+    for (partition, value) in [(0, large.as_str()), (0, &large), (1, "recent")] {
+        append(&test, partition, &[value]).await;
+    }
+    let [_, of_disk] = test.partition(0).read_permits(Offset(0)).expect("its first segment is sealed");
+    let taken = of_disk.try_acquire_many(of_disk.available_permits() as u32).unwrap();
+    let both = || request(vec![wanted(0, 0), wanted(1, 0)]);
+    let response = ask(&test, LATEST, both()).await;
+    let [old, recent] = answers(&response) else { panic!("{response:?}") };
+    assert_eq!((code(old), old.high_watermark, offsets(old)), (ErrorCode::None, 2, vec![]));
+    assert_eq!(offsets(recent), [0]);
+    drop(taken);
+    assert_eq!(offsets(&answers(&ask(&test, LATEST, both()).await)[0]), [0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_empty_request_is_answered_at_once() {
     let test = TestBroker::new().await;
     let asked = FetchRequest { max_wait_ms: i32::MAX, min_bytes: i32::MAX, ..FetchRequest::default() };

@@ -16,7 +16,7 @@ use klamm_security::Operation;
 use klamm_types::{BrokerId, Offset, TopicId};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::authorization::AccessCheck;
 use crate::handlers::records::data_plane::{DataPlane, known_epoch};
@@ -25,6 +25,10 @@ use crate::handlers::records::fetch::sessions::{
     ChangeWatch, Changes, FetchContext, FetchPlan, PartitionFetch, PartitionKey, TopicKey,
 };
 use crate::handlers::records::partition_errors::{not_serving_code, read_code};
+
+/// A fetch waits at most this long for its turn on a disk, and then returns no old records. In a longer queue, clients
+/// would time out, and the disk would read only for those that have gone.
+const DISK_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
@@ -87,7 +91,8 @@ pub(super) struct Target {
     found: Result<(PartitionHandle, ChangeWatch), ErrorCode>,
     /// Set if the consumer had all records at the last read.
     at_end: Option<Bounds>,
-    /// Whether the request arrived during the read pause after an undelete. Its offset may be from another topic.
+    /// Whether this request gets no records: it arrived during the read pause after an undelete, so its offset may be
+    /// from another topic, or it has waited in vain for the disk.
     is_paused: bool,
 }
 
@@ -264,11 +269,23 @@ impl Search {
     ) -> Option<(Self, Found)> {
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let _permits = (of_partition.acquire().await, of_disk.acquire().await);
+            let acquiring = async { (of_partition.acquire().await, of_disk.acquire().await) };
+            let permits = timeout(DISK_WAIT_MAX, acquiring).await;
+            if permits.is_err() {
+                self.pause_disk_reads();
+            }
             let found = self.look(max_wait, max_wait);
             (self, found)
         });
         task.join_next().await?.ok()
+    }
+
+    fn pause_disk_reads(&mut self) {
+        for ((_, selection), target) in self.selections.iter().zip(&mut self.targets) {
+            let offset = Offset(selection.fetch_offset);
+            target.is_paused |=
+                target.found.as_ref().is_ok_and(|(partition, _)| partition.read_permits(offset).is_some());
+        }
     }
 
     /// Finds what the request would return after it has `waited`. Before a response without records, it reads all
