@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use parking_lot::Mutex;
@@ -49,7 +50,7 @@ impl Network {
     }
 
     /// All proxies close their connections, and refuse new ones for this long.
-    pub async fn restart_proxies(&self, downtime: std::time::Duration) {
+    pub async fn restart_proxies(&self, downtime: Duration) {
         self.is_down.send_replace(true);
         tokio::time::sleep(downtime).await;
         self.is_down.send_replace(false);
@@ -74,12 +75,23 @@ impl Proxy {
     async fn run(self, mut pid: Pid, mut is_down: watch::Receiver<bool>) {
         let mut connections = JoinSet::new();
         while is_down.wait_for(|down| !down).await.is_ok() && pid.wait_for(Option::is_some).await.is_ok() {
-            let listener = TcpListener::bind(("127.0.0.1", self.outer)).await.expect("the port is reserved");
+            let listener = self.listen().await;
             let ended = async { pid.wait_for(Option::is_none).await.is_ok() };
             tokio::select! {
                 _ = ended => {}
                 _ = is_down.changed() => connections.abort_all(),
                 () = self.accept(&listener, &mut connections) => {}
+            }
+        }
+    }
+
+    /// A process that is being started has a copy of the previous listener until its exec, so the port may be in use.
+    async fn listen(&self) -> TcpListener {
+        let deadline = Instant::now() + Duration::from_secs(10);
+        loop {
+            match TcpListener::bind(("127.0.0.1", self.outer)).await {
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(Duration::from_millis(1)).await,
+                bound => return bound.expect("the port is reserved"),
             }
         }
     }

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import select
 import sys
 from pathlib import Path
 
@@ -33,8 +32,7 @@ def main(pid: str, directory: Path) -> None:
         undo.callback((before / "cgroup.procs").write_text, pid)
         evict(directory)
         print("slow", flush=True)
-        while not select.select([sys.stdin], [], [], 1)[0]:
-            evict(directory)
+        sys.stdin.read()
 
 
 if __name__ == "__main__":

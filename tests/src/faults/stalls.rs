@@ -38,7 +38,7 @@ pub fn stop_threads(pid: u32, name: &str) -> Result<Frozen, HarnessError> {
         .map_err(HarnessError::io("stop threads"))
 }
 
-/// Keeps the logs in `dir` out of the page cache, and throttles the process's reads from their disk.
+/// Evicts the logs in `dir` from the page cache, and throttles the process's reads from their disk.
 pub fn slow_reads(pid: u32, dir: &Path) -> Result<Frozen, HarnessError> {
     Frozen::by_script(include_str!("slow_reads.py"), [pid.to_string().as_ref(), dir.as_ref()])
         .map_err(HarnessError::io("throttle reads"))
