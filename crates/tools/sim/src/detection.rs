@@ -7,6 +7,7 @@
 mod broker;
 mod controller;
 mod machines;
+pub(crate) mod rack_loss;
 
 use klamm_types::{BrokerId, Timestamp};
 
@@ -35,7 +36,7 @@ impl Run {
         let mut chance = Chance::new(seed);
         let ids: Vec<_> = (1..).map(BrokerId).take(chance.range(3, 5) as usize).collect();
         let victim = ids[chance.range(0, ids.len() as u64 - 1) as usize];
-        let controller = Controller::with_brokers(&ids);
+        let controller = Controller::with_brokers(&ids, ids.len());
         let brokers = ids.iter().map(|id| Broker::new(*id, &controller.committed)).collect();
         Self {
             machines: Machines::new(&ids, STARTED, chance),

@@ -36,6 +36,7 @@ mod scheduler;
 mod transactions;
 mod world;
 
+pub use detection::rack_loss::run_rack_loss;
 pub use outcome::Outcome;
 pub use runner::{
     Totals, Violation, run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of,

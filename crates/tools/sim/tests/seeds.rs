@@ -1,6 +1,6 @@
 //! Runs a few seeds, and checks that a run depends only on its seed.
 
-use klamm_sim::{run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
+use klamm_sim::{run_detection, run_mirrors, run_mistakes, run_rack_loss, run_seed, run_seeds, trace_of};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -84,4 +84,19 @@ fn the_campaign_of_mistakes_catches_the_mutants_of_deletion() {
         let is_caught = ["is lost", "is deleted", "cannot be read"].iter().any(|what| report.contains(what));
         assert!(is_caught, "{mutant}: {report}");
     }
+}
+
+#[test]
+fn a_silent_rack_of_12_among_36_brokers_is_replaced_and_disturbs_no_other() {
+    for seed in 0..6 {
+        assert!(run_rack_loss(seed, 12, 2) >= 600, "a shorter silence is tolerated");
+    }
+}
+
+#[ignore = "takes minutes"]
+#[test]
+fn a_silent_rack_among_300_brokers_with_a_million_partitions() {
+    let millis = run_rack_loss(1, 100, 1_000);
+    println!("fenced after {millis} ms");
+    assert!(millis >= 600, "a shorter silence is tolerated");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use klamm_control::{BrokerCondition, ControlConfig, Evidence, HeartbeatRequest};
 use klamm_metadata::MetadataImage;
-use klamm_replica::silence::{Action, PeerId, SilenceDetector};
+use klamm_replica::silence::{Action, PeerId, RingMember, SilenceDetector, watched_by};
 use klamm_replica::watchdog::{Peers, Pending, SAMPLE_MS, Wait, Watchdog, Work};
 use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 
@@ -125,8 +125,12 @@ impl Broker {
             }
             is_pending
         });
-        let others = image.cluster.brokers().filter(|broker| broker.is_active() && broker.id != self.id);
-        self.watched = others.map(|broker| (broker.id, broker.epoch)).collect();
+        let members = image.cluster.brokers().map(|broker| RingMember {
+            id: (broker.id, broker.epoch),
+            rack: broker.rack.as_deref(),
+            is_active: broker.is_active(),
+        });
+        self.watched = watched_by(self.id, members);
         for action in self.detector.tick(now, &self.watched) {
             match action {
                 Action::Ping(peer) => {

@@ -4,14 +4,15 @@ use std::collections::VecDeque;
 
 use klamm_control::{
     ClusterControl, ControlConfig, ControlResult, Evidence, FeatureControl, HeartbeatRequest, Liveness,
-    RecoveryVerdict, RegisterRequest, Renewals, Suspicion,
+    NewTopic, RecoveryVerdict, RegisterRequest, Renewals, ReplicationControl, Suspicion,
 };
 use klamm_metadata::{
     DirectoryId, Endpoint, IncarnationId, MetadataDelta, MetadataImage, MetadataProvenance, SecurityProtocol,
 };
-use klamm_types::{BrokerId, QuorumId, Timestamp};
+use klamm_types::{BrokerId, QuorumId, SplitMix64, Timestamp};
 
 use super::machines::{CONTROLLER, Fault, Machines, Message};
+use crate::quorum::AnySetting;
 
 const TICK_MS: i64 = 50;
 
@@ -28,8 +29,8 @@ pub(super) struct Controller {
 }
 
 impl Controller {
-    /// A controller with these brokers, registered and unfenced.
-    pub(super) fn with_brokers(brokers: &[BrokerId]) -> Self {
+    /// A controller with these brokers, registered and unfenced. Each `rack_size` of them share a rack.
+    pub(super) fn with_brokers(brokers: &[BrokerId], rack_size: usize) -> Self {
         let now = Timestamp(0);
         let config = ControlConfig::default();
         let committed = MetadataImage::empty();
@@ -44,8 +45,9 @@ impl Controller {
             has_stream_ended: false,
         };
         this.commit(FeatureControl::new(&this.committed, &this.config).bootstrap(QuorumId([1; 16])));
-        for &broker in brokers {
-            let request = registration(broker);
+        for (index, &broker) in brokers.iter().enumerate() {
+            let request =
+                RegisterRequest { rack: Some((index / rack_size).to_string()), ..registration(broker) };
             let epoch = this
                 .decide(now, |control, liveness| control.register(liveness, &request).expect("it is new"))
                 .epoch;
@@ -57,6 +59,22 @@ impl Controller {
             });
         }
         this
+    }
+
+    /// Creates a topic with three replicas.
+    pub(super) fn create_topic(&mut self, name: String, partitions: i32, chance: &mut SplitMix64) {
+        let topic = NewTopic {
+            name,
+            partitions: Some(partitions),
+            replication_factor: Some(3),
+            ..NewTopic::default()
+        };
+        let created = ReplicationControl::new(&self.committed, &self.config).create_topics(
+            &[topic],
+            &AnySetting,
+            chance,
+        );
+        self.commit(created).remove(0).expect("the topic is new");
     }
 
     pub(super) fn has_fenced(&self, broker: BrokerId) -> bool {

@@ -87,6 +87,13 @@ impl Machines {
         Self { now: Timestamp(0), chance, round_trip_ms, fault: None, messages: 0, machines }
     }
 
+    /// Removes all CPU quotas, and makes the links short.
+    pub(super) fn without_limits(mut self) -> Self {
+        self.round_trip_ms = 2;
+        self.machines.values_mut().for_each(|machine| machine.quota_ms = PERIOD_MS);
+        self
+    }
+
     pub(super) fn draw(&mut self, low: u64, high: u64) -> i64 {
         self.chance.range(low, high).cast_signed()
     }

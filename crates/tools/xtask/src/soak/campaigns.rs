@@ -122,10 +122,10 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Simulation(&["--mistakes", "--seeds", "10000"]),
     },
     Campaign {
-        name: "mistake-mutants",
-        what: "those sequences find the known bugs that delete records",
-        minutes: 1,
-        work: tests("klamm-sim", &["seeds"], &["catches_the_mutants_of_deletion"]),
+        name: "long-simulations",
+        what: "those sequences find the known bugs that delete records; 300 brokers lose a rack",
+        minutes: 4,
+        work: tests("klamm-sim", &["seeds"], &["catches_the_mutants_of_deletion", "rack_among_300"]),
     },
     Campaign {
         name: "crashes",
