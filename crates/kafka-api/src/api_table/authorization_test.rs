@@ -119,6 +119,44 @@ async fn records_need_permissions_in_every_version() {
 }
 
 #[tokio::test]
+async fn partial_permissions_get_the_error_codes_of_kafka() {
+    let acls = [
+        allowed(ResourceType::Topic, "known", Operation::Describe),
+        allowed(ResourceType::Cluster, ResourcePattern::CLUSTER, Operation::ClusterAction),
+    ];
+    let whole = guarded(&acls).await;
+    for (name, code) in [("known-missing", ErrorCode::UnknownTopicOrPartition.code()), ("missing", TOPIC)] {
+        let delete = |version| match version {
+            ..6 => DeleteTopicsRequest { topic_names: vec![name.to_owned()], ..Default::default() },
+            _ => {
+                let topic = delete_topics_request::DeleteTopicState {
+                    name: Some(name.to_owned()),
+                    ..Default::default()
+                };
+                DeleteTopicsRequest { topics: vec![topic], ..Default::default() }
+            }
+        };
+        whole.refuses(code, delete).await;
+    }
+    let epochs = |_| OffsetForLeaderEpochRequest {
+        topics: vec![offset_for_leader_epoch_request::OffsetForLeaderTopic {
+            topic: "t".to_owned(),
+            partitions: vec![offset_for_leader_epoch_request::OffsetForLeaderPartition::default()],
+        }],
+        ..Default::default()
+    };
+    whole.refuses(ErrorCode::None.code(), epochs).await;
+    let partition_data = vec![produce_request::PartitionProduceData::default()];
+    let topic_data = vec![produce_request::TopicProduceData { partition_data, ..Default::default() }];
+    let unnamed = |_| ProduceRequest { acks: 1, topic_data: topic_data.clone(), ..Default::default() };
+    let check = |version, response: ProduceResponse| {
+        let expected = if version < 13 { TOPIC } else { ErrorCode::UnknownTopicId.code() };
+        assert_eq!(response.responses[0].partition_responses[0].error_code, expected, "version {version}");
+    };
+    whole.sweep(unnamed, check).await;
+}
+
+#[tokio::test]
 async fn share_sessions_need_the_group_and_each_topic_in_every_version() {
     let level = MetadataRecord::FeatureLevelSet { name: klamm_metadata::SHARE_VERSION.to_owned(), level: 1 };
     let whole = guarded(&[level, allowed(ResourceType::Group, "mine", Operation::Read)]).await;

@@ -23,7 +23,7 @@ impl AccessCheck {
             || self.topic(Operation::Create, name)
     }
 
-    fn has_topic(&self, name: &str) -> bool {
+    pub(super) fn has_topic(&self, name: &str) -> bool {
         TopicName::new(name).is_ok_and(|name| self.image.topics.topic_by_name(&name).is_some())
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use klamm_protocol::Uuid;
 use klamm_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use klamm_protocol::messages::create_topics_response::CreatableTopicResult;
 use klamm_protocol::messages::delete_records_response::{
@@ -24,6 +23,7 @@ use klamm_protocol::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse,
     describe_producers_response,
 };
+use klamm_protocol::{ErrorCode, Uuid};
 use klamm_record::BatchHeader;
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
@@ -32,6 +32,9 @@ use super::{
     remove_denied,
 };
 use crate::dispatch::response::Response;
+
+/// The first version of Produce with topic ids instead of names.
+const PRODUCE_BY_ID_SINCE: i16 = 13;
 
 impl Authorize for ProduceRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<ProduceResponse> {
@@ -53,9 +56,11 @@ impl Authorize for ProduceRequest {
             deny_produce(&mut response, std::mem::take(&mut self.topic_data), code);
             return Decision::denied(response);
         }
-        let denied = remove_denied(&mut self.topic_data, |topic| {
-            access.named_topic(Operation::Write, &topic.name, topic.topic_id)
-        });
+        let denied =
+            remove_denied(&mut self.topic_data, |topic| match access.version < PRODUCE_BY_ID_SINCE {
+                true => access.topic(Operation::Write, &topic.name),
+                false => access.named_topic(Operation::Write, &topic.name, topic.topic_id),
+            });
         Decision::without(denied, |response: &mut ProduceResponse, denied| {
             deny_produce(response, denied, TOPIC_DENIED);
         })
@@ -100,7 +105,10 @@ impl Authorize for ListOffsetsRequest {
 
 impl Authorize for OffsetForLeaderEpochRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<OffsetForLeaderEpochResponse> {
-        let denied = remove_denied(&mut self.topics, |topic| access.topic(Operation::Describe, &topic.topic));
+        let is_broker = access.allows_all_topics(Operation::ClusterAction);
+        let denied = remove_denied(&mut self.topics, |topic| {
+            is_broker || access.topic(Operation::Describe, &topic.topic)
+        });
         Decision::without(denied, |response: &mut OffsetForLeaderEpochResponse, denied| {
             response.topics.extend(denied.into_iter().map(|topic| {
                 let partitions = topic.partitions.iter().map(|partition| EpochEndOffset {
@@ -223,13 +231,18 @@ impl Authorize for DeleteTopicsRequest {
         let mut denied: Vec<(Option<String>, Uuid)> =
             denied_names.into_iter().map(|name| (Some(name), Uuid::ZERO)).collect();
         denied.extend(denied_topics.into_iter().map(|topic| (topic.name, topic.topic_id)));
-        Decision::without(denied, |response: &mut DeleteTopicsResponse, denied| {
-            response.responses.extend(denied.into_iter().map(|(name, topic_id)| DeletableTopicResult {
-                name,
-                topic_id,
-                error_code: TOPIC_DENIED,
-                error_message: message(TOPIC_DENIED),
-            }));
-        })
+        let result = |(name, topic_id): (Option<String>, Uuid)| {
+            let is_missing =
+                name.as_deref().is_some_and(|name| access.sees_topic(name) && !access.has_topic(name));
+            let error_code =
+                if is_missing { ErrorCode::UnknownTopicOrPartition.code() } else { TOPIC_DENIED };
+            DeletableTopicResult { name, topic_id, error_code, error_message: message(error_code) }
+        };
+        Decision::without(
+            denied.into_iter().map(result).collect(),
+            |response: &mut DeleteTopicsResponse, denied| {
+                response.responses.extend(denied);
+            },
+        )
     }
 }

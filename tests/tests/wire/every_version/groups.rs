@@ -144,11 +144,19 @@ pub(crate) async fn have_offsets(bed: &mut Bed) {
         assert_eq!((code, offset), (0, 10), "version {version}");
     }
     for version in versions::<OffsetDeleteRequest>() {
-        let partitions = vec![offset_delete_request::OffsetDeleteRequestPartition { partition_index: 1 }];
+        let partitions = [1, 99]
+            .map(|partition_index| offset_delete_request::OffsetDeleteRequestPartition { partition_index })
+            .into();
         let topic = offset_delete_request::OffsetDeleteRequestTopic { name: TOPIC.to_owned(), partitions };
         let request = OffsetDeleteRequest { group_id: GROUP.to_owned(), topics: vec![topic] };
         let answer = bed.ask(version, &request).await;
-        assert_eq!((answer.error_code, answer.topics[0].partitions[0].error_code), (0, 0));
+        let mut codes: Vec<_> =
+            answer.topics[0].partitions.iter().map(|one| (one.partition_index, one.error_code)).collect();
+        codes.sort_unstable();
+        assert_eq!(
+            (answer.error_code, codes),
+            (0, vec![(1, 0), (99, ErrorCode::UnknownTopicOrPartition.code())])
+        );
     }
 }
 

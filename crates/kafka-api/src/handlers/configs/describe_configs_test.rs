@@ -164,8 +164,10 @@ fn groups_have_settings_without_being_there_and_subscriptions_only_if_they_are()
     assert_eq!(synonyms(&entry), [("group.consumer.session.timeout.ms", Some("45000"), 5)]);
     test.learn(&[
         setting(ConfigResource::Group("g".to_owned()), "consumer.session.timeout.ms", "50000"),
+        setting(ConfigResource::Group("g".to_owned()), "streams.num.warmup.replicas", "3"),
         setting(ConfigResource::ClientMetrics("m".to_owned()), "interval.ms", "1000"),
     ]);
+    assert_eq!(only(&test, GROUP, "g", "streams.num.warmup.replicas").value.as_deref(), Some("3"));
     let entry = only(&test, GROUP, "g", "consumer.session.timeout.ms");
     assert_eq!((entry.value.as_deref(), entry.config_source), (Some("50000"), 8));
     let default = ("group.consumer.session.timeout.ms", Some("45000"), 5);

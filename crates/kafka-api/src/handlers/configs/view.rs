@@ -208,7 +208,10 @@ impl ConfigView {
         let broker = self.own(&ConfigResource::Broker(self.broker));
         let all = self.own(&ConfigResource::BrokerDefault);
         let layers = BrokerLayers { own: &broker, all: &all, started_with: &self.settings };
-        let shown = Table::Group.settings().iter().filter(|setting| !setting.internal);
+        let shown = Table::Group
+            .settings()
+            .iter()
+            .filter(|setting| !setting.internal || own.value(setting.name).is_some());
         shown
             .map(|setting| self.describe(setting, resolve_group(setting, &own, layers), Owner::Group, detail))
             .collect()

@@ -1,16 +1,19 @@
 //! OffsetDelete (47): deletes the committed offsets of a group for some partitions (KIP-496).
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use klamm_broker_coordinators::Groups;
 use klamm_coordinator::group::GroupRequest;
-use klamm_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
+use klamm_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use klamm_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use klamm_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
-use klamm_types::TopicName;
+use klamm_types::{PartitionId, TopicName};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
@@ -39,11 +42,18 @@ impl Handler for OffsetDeleteHandler {
         mut request: OffsetDeleteRequest,
     ) -> PendingResponse<OffsetDeleteResponse> {
         let image = self.cluster.metadata.image();
-        let exists = |topic: &OffsetDeleteRequestTopic| {
-            TopicName::new(&topic.name).is_ok_and(|name| image.topics.topic_by_name(&name).is_some())
-        };
-        let (existing, unknown): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(exists);
-        request.topics = existing;
+        let mut unknown = Vec::new();
+        for topic in &mut request.topics {
+            let known = TopicName::new(&topic.name).ok().and_then(|name| image.topics.topic_by_name(&name));
+            let is_unknown = |asked: &mut OffsetDeleteRequestPartition| {
+                known.is_none_or(|known| known.partition(PartitionId(asked.partition_index)).is_none())
+            };
+            let partitions: Vec<_> = topic.partitions.extract_if(.., is_unknown).collect();
+            if !partitions.is_empty() {
+                unknown.push(OffsetDeleteRequestTopic { name: topic.name.clone(), partitions });
+            }
+        }
+        request.topics.retain(|topic| !topic.partitions.is_empty());
         let group = request.group_id.clone();
         // Even without any topic, the coordinator checks whether the group exists.
         let asked = Asked::new(&self.groups, &group, GroupRequest::DeleteOffsets(caller(&context), request));
@@ -54,7 +64,14 @@ impl Handler for OffsetDeleteHandler {
                 ..OffsetDeleteResponse::default()
             });
             if response.error_code == ErrorCode::None.code() {
-                response.topics.extend(unknown.into_iter().map(rejected));
+                let places: HashMap<_, _> =
+                    response.topics.iter().enumerate().map(|(at, topic)| (topic.name.clone(), at)).collect();
+                for topic in unknown.into_iter().map(rejected) {
+                    match places.get(&topic.name).and_then(|at| response.topics.get_mut(*at)) {
+                        Some(listed) => listed.partitions.extend(topic.partitions),
+                        None => response.topics.push(topic),
+                    }
+                }
             }
             Response::Message(response)
         })
