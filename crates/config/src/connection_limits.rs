@@ -24,8 +24,9 @@ impl ConnectionLimits {
     /// # Errors
     /// The limit is 0 and there are no overrides. Kafka refuses that too, since no client could connect.
     pub fn of(layers: BrokerLayers<'_>) -> Result<Self, ValueError> {
-        let value =
-            |name| Table::Server.find(name).and_then(|setting| layers.resolve(setting).value).unwrap_or_default();
+        let value = |name| {
+            Table::Server.find(name).and_then(|setting| layers.resolve(setting).value).unwrap_or_default()
+        };
         let [per_address, overrides] = Self::SETTINGS.map(value);
         // The layers leave out invalid values, so all texts can be parsed.
         let limits = Self {
@@ -59,13 +60,17 @@ mod tests {
         let own = layer(per_address, " 0");
         let layers = BrokerLayers { own: &own, all: &(), started_with: &started_with };
         let total = 2_147_483_647;
-        let expected = ConnectionLimits { total, per_address: 0, overrides: vec![(Host::Name("a".to_owned()), 1)] };
+        let expected =
+            ConnectionLimits { total, per_address: 0, overrides: vec![(Host::Name("a".to_owned()), 1)] };
         assert_eq!(ConnectionLimits::of(layers), Ok(expected));
 
         let emptied = layer(overrides, "");
         let error = ConnectionLimits::of(BrokerLayers { all: &emptied, ..layers }).unwrap_err();
         assert!(error.name == per_address && error.allowed.contains(overrides), "{error}");
         let unlimited = ConnectionLimits::of(BrokerLayers { own: &(), all: &emptied, ..layers });
-        assert_eq!(unlimited, Ok(ConnectionLimits { total, per_address: 2_147_483_647, overrides: Vec::new() }));
+        assert_eq!(
+            unlimited,
+            Ok(ConnectionLimits { total, per_address: 2_147_483_647, overrides: Vec::new() })
+        );
     }
 }

@@ -46,11 +46,11 @@ pub use convert::{
 };
 pub use delta::{MetadataDelta, PartitionStep};
 pub use image::{
-    ACL_VERSION, AclIndex, BrokerLoad, PartitionCounts, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL,
+    ACL_VERSION, AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL,
     DELETION_VERSION, FeaturesImage, GROUP_VERSION, IndexedPattern, METADATA_VERSION,
     METADATA_VERSION_LEVELS, MetadataImage, MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage,
-    ProducerIdsImage, QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION,
-    TRANSACTION_VERSION, TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
+    PartitionCounts, ProducerIdsImage, QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, SECURITY_LEVEL, SHARE_VERSION,
+    STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
     VALIDATION_VERSION, is_network_acl, supported_features, validation_switch,
 };
 pub use image::{AclChange, AclDifference, StoredAcl, Undeletion};

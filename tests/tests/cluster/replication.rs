@@ -4,3 +4,4 @@ pub(crate) mod closest;
 pub(crate) mod first_batches;
 pub(crate) mod idle;
 pub(crate) mod moves;
+pub(crate) mod streams;

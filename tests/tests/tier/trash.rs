@@ -3,8 +3,8 @@
 use std::process::Stdio;
 
 use klamm_broker::metadata::ImageFile;
-use klamm_log::fs::RealFs;
 use klamm_client::{Isolation, NewTopic, OffsetSpec, TrashAdmin};
+use klamm_log::fs::RealFs;
 use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::node_process::binary;

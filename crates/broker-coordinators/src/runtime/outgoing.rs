@@ -94,14 +94,19 @@ impl OutgoingBatches {
         Ok(())
     }
 
-    fn compress_if_too_large(&self, records: &[EncodedRecord], time: Timestamp) -> Result<Option<Vec<u8>>, TooLarge> {
+    fn compress_if_too_large(
+        &self,
+        records: &[EncodedRecord],
+        time: Timestamp,
+    ) -> Result<Option<Vec<u8>>, TooLarge> {
         let max = self.batch_bytes_max;
         let bytes = HEADER_LEN + records.iter().map(size_max).sum::<usize>();
         if bytes <= max {
             return Ok(None);
         }
         let zstd = Compression::new(Codec::Zstd, ZSTD_LEVEL).ok().filter(|_| bytes <= UNCOMPRESSED_BYTES_MAX);
-        let batch = zstd.and_then(|zstd| self.build_batch(zstd, records.iter().map(|record| (time, record))).ok());
+        let batch =
+            zstd.and_then(|zstd| self.build_batch(zstd, records.iter().map(|record| (time, record))).ok());
         match batch {
             None => Err(TooLarge::Uncompressed { bytes }),
             Some(batch) if batch.len() > max => Err(TooLarge::Compressed { bytes: batch.len(), max }),

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::NodeAddress;
 use klamm_types::TopicId;
@@ -54,10 +53,7 @@ impl<'a> LoadReporter<'a> {
     }
 
     async fn run(mut self) {
-        let totals = || Totals {
-            at: Instant::now(),
-            copied_bytes: self.move_throttle.copied_bytes(),
-        };
+        let totals = || Totals { at: Instant::now(), copied_bytes: self.move_throttle.copied_bytes() };
         let mut last = totals();
         let mut complete_due = Instant::now();
         let mut searched_alarms = None;
@@ -144,4 +140,3 @@ fn sizes(replicas: &ReplicaManager, is_complete: bool) -> pb::ReportLoadRequest 
         ..pb::ReportLoadRequest::default()
     }
 }
-

@@ -42,7 +42,8 @@ impl ImageFile {
     pub fn from_bytes(bytes: &Bytes) -> io::Result<Self> {
         let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason);
         let rest = bytes.strip_prefix(FORMAT).ok_or_else(|| invalid("it is no image of the metadata"))?;
-        let checked = rest.split_first_chunk().and_then(|(crc, body)| valid_part(body, u32::from_be_bytes(*crc)));
+        let checked =
+            rest.split_first_chunk().and_then(|(crc, body)| valid_part(body, u32::from_be_bytes(*crc)));
         let body = checked.ok_or_else(|| invalid("it is corrupt or incomplete"))?;
         let StoredImage { cluster_id, parts, changes } = StoredImage::decode(bytes.slice_ref(body))?;
         let snapshot = SnapshotReader::read_all(parts).map_err(|error| invalid(&error.to_string()))?;
@@ -56,7 +57,8 @@ impl ImageFile {
 
     pub fn to_bytes(&self) -> Vec<u8> {
         let parts = SnapshotWriter::new(&self.image).parts().collect();
-        let body = StoredImage { cluster_id: self.cluster_id.clone(), parts, changes: Vec::new() }.encode_to_vec();
+        let body =
+            StoredImage { cluster_id: self.cluster_id.clone(), parts, changes: Vec::new() }.encode_to_vec();
         [FORMAT, &crc32c::crc32c(&body).to_be_bytes(), &body].concat()
     }
 
@@ -109,7 +111,8 @@ impl WrittenImage {
         if self.snapshot_len < APPENDED_LEN_MIN || len > 2 * self.snapshot_len {
             return None;
         }
-        let file = fs.open(&self.path, OpenMode::Write).ok().filter(|file| file.len().ok() == Some(self.len))?;
+        let file =
+            fs.open(&self.path, OpenMode::Write).ok().filter(|file| file.len().ok() == Some(self.len))?;
         let crc = crc32c::crc32c_append(self.crc, &bytes);
         for (bytes, position) in [(bytes.as_slice(), self.len), (&crc.to_be_bytes(), FORMAT.len() as u64)] {
             write_all_at(file.as_ref(), bytes, position).and_then(|()| file.sync_data()).ok()?;
@@ -153,7 +156,10 @@ mod tests {
         let after = read_file(&fs, path, LEN_MAX).unwrap();
         assert!(after.len() < before.len() + 100);
         let read = |bytes: Vec<u8>| ImageFile::from_bytes(&bytes.into()).map(|file| file.image);
-        assert_eq!(read(after.clone()).unwrap().configs.value(&ConfigResource::BrokerDefault, "d"), Some("v"));
+        assert_eq!(
+            read(after.clone()).unwrap().configs.value(&ConfigResource::BrokerDefault, "d"),
+            Some("v")
+        );
         for end in before.len()..=after.len() {
             let interrupted = [&before, &after[before.len()..end]].concat();
             assert_eq!(read(interrupted).unwrap().provenance.last_offset, Offset(1), "{end}");

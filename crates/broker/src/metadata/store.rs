@@ -82,7 +82,9 @@ impl ImageStore {
             match ImageFile::read(self.fs.as_ref(), &path) {
                 // The image may be of a lost quorum: this node's controller can have joined the new one
                 // already.
-                Ok(file) if self.identity.quorum().was_bound_at_start() => self.offer(&Arc::new(file.image), None),
+                Ok(file) if self.identity.quorum().was_bound_at_start() => {
+                    self.offer(&Arc::new(file.image), None);
+                }
                 // Without meta.properties the node starts over, so no later start may use the image either.
                 Ok(_) => {
                     if let Err(error) = self.fs.rename(&path, &path.with_extension("former")) {
@@ -180,7 +182,8 @@ impl ImageStore {
         let dirs = self.dirs.statuses().into_iter().filter(|dir| dir.failure.is_none());
         let paths: Vec<_> = dirs.map(|dir| dir.path.join(ImageFile::NAME)).collect();
         let file = written.1.take().filter(|file| paths.contains(&file.path));
-        let appended = file.zip(changes).and_then(|(file, (changes, _))| file.append(self.fs.as_ref(), changes));
+        let appended =
+            file.zip(changes).and_then(|(file, (changes, _))| file.append(self.fs.as_ref(), changes));
         let Some(file) = appended.or_else(|| self.rewrite(image, paths)) else { return false };
         *written = (provenance, Some(file));
         self.written_offset.store(provenance.last_offset.0, Ordering::Release);

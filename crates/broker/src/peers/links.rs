@@ -128,7 +128,11 @@ impl PartnerCounter {
 }
 
 impl MetadataPublisher for PartnerCounter {
-    fn publish<'a>(&'a mut self, delta: &'a Arc<MetadataDelta>, _: &'a Arc<MetadataImage>) -> BoxFuture<'a, ()> {
+    fn publish<'a>(
+        &'a mut self,
+        delta: &'a Arc<MetadataDelta>,
+        _: &'a Arc<MetadataImage>,
+    ) -> BoxFuture<'a, ()> {
         Box::pin(async { self.count(delta) })
     }
 }
@@ -179,8 +183,14 @@ impl LinkState {
 
 /// The end of one ping.
 pub(super) enum PingOutcome {
-    Responded { took: Duration, needs_hand_over: bool },
-    Failed { target: String, error: String },
+    Responded {
+        took: Duration,
+        needs_hand_over: bool,
+    },
+    Failed {
+        target: String,
+        error: String,
+    },
     /// This process was paused meanwhile.
     Unknown,
 }
@@ -270,8 +280,9 @@ pub(crate) async fn inform_replicas(links: PeerLinks, replicas: Arc<ReplicaManag
         let renewed_at = lease.renewed_at();
         // A broker that the controller does not answer may be the one that is cut off. If it shrank its
         // in-sync sets to itself, no other replica could take over.
-        let counts =
-            |link: &DeadLink| renewed_at >= link.since && now.millis_since(link.since) >= i64::from(timeout_ms);
+        let counts = |link: &DeadLink| {
+            renewed_at >= link.since && now.millis_since(link.since) >= i64::from(timeout_ms)
+        };
         let links = dead.borrow_and_update().clone();
         let unreachable: BTreeSet<_> =
             links.iter().filter(|(_, link)| counts(link)).map(|(broker, _)| *broker).collect();

@@ -204,11 +204,7 @@ impl ReplicaFetchers {
             by_stream: HashMap::new(),
             tasks: Some(JoinSet::new()),
         };
-        let shared = Shared {
-            context,
-            runtime: Handle::current(),
-            sessions: Mutex::new(sessions),
-        };
+        let shared = Shared { context, runtime: Handle::current(), sessions: Mutex::new(sessions) };
         Self { shared: Arc::new(shared) }
     }
 

@@ -108,8 +108,9 @@ impl Handovers {
             }
         }
         let drains = outgoing.into_iter().map(|(successor, left)| self.while_linked(successor, drain(left)));
-        let calls =
-            incoming.into_iter().map(|(leader, elected)| self.while_linked(leader, self.call(leader, elected)));
+        let calls = incoming
+            .into_iter()
+            .map(|(leader, elected)| self.while_linked(leader, self.call(leader, elected)));
         tokio::join!(join_all(drains), join_all(calls));
     }
 

@@ -47,20 +47,28 @@ impl LeaderBalancer {
         self.last_run = Some(now);
         let has_settled = |since: Timestamp| now.millis_since(since) >= i64::from(config.rebalance_settle_ms);
         let settled = self.active_since.iter().filter(|(_, since)| has_settled(**since));
-        let settled: BTreeSet<_> = settled.map(|((broker, _), _)| *broker).collect();
+        let mut settled: BTreeSet<_> = settled.map(|((broker, _), _)| *broker).collect();
         let (returning, waiting): (Vec<_>, Vec<_>) = astray.into_iter().partition(|(located, preferred)| {
             let back_since = self.back_since.get(&(located.topic.id, located.partition));
             settled.contains(preferred) && back_since.is_none_or(|since| since.is_some_and(has_settled))
         });
         let has_stand_ins = waiting.iter().any(|(located, _)| located.registration.leader.is_some());
         let shares = has_stand_ins.then(|| LeaderShares::new(control.image, &settled));
+        // A broker that still waits for its own partitions gets no others.
+        for (_, preferred) in &waiting {
+            settled.remove(preferred);
+        }
         let records = decide(*control, returning, shares, &settled, usize::try_from(moves).unwrap_or(0));
         let count = records.len();
         ControlResult::stepwise(records, count)
     }
 
     /// Returns the partitions that their preferred leader does not lead, each with that broker.
-    fn observe<'a>(&mut self, control: ReplicationControl<'a>, now: Timestamp) -> Vec<(Located<'a>, BrokerId)> {
+    fn observe<'a>(
+        &mut self,
+        control: ReplicationControl<'a>,
+        now: Timestamp,
+    ) -> Vec<(Located<'a>, BrokerId)> {
         let active = control.image.cluster.brokers().filter(|broker| broker.is_active());
         let since = |id| (id, self.active_since.get(&id).copied().unwrap_or(now));
         self.active_since = active.map(|broker| since((broker.id, broker.epoch))).collect();

@@ -74,13 +74,17 @@ struct Share {
 impl ReplicaPlacer {
     #[must_use]
     pub fn new(brokers: Vec<UsableBroker>, randomness: &mut dyn Randomness) -> Self {
-        let racks: Vec<_> = BTreeSet::from_iter(brokers.iter().map(|it| it.rack.clone())).into_iter().collect();
+        let racks: Vec<_> =
+            BTreeSet::from_iter(brokers.iter().map(|it| it.rack.clone())).into_iter().collect();
         let candidate = |broker: UsableBroker| Candidate {
             rack: racks.partition_point(|rack| *rack < broker.rack),
             broker,
             share: Share::default(),
         };
-        Self { brokers: brokers.into_iter().map(candidate).collect(), chance: SplitMix64::new(randomness.next_u64()) }
+        Self {
+            brokers: brokers.into_iter().map(candidate).collect(),
+            chance: SplitMix64::new(randomness.next_u64()),
+        }
     }
 
     /// A placer for the brokers of `image` that take replicas, also for those that are stopped or stopping.

@@ -87,7 +87,8 @@ impl Handovers {
             let may_move = |index: usize| {
                 let partition = &layout.partitions[index];
                 let leaders = |node| layout.topic_leaders(partition.topic, node);
-                partition.condition == Condition::InSync && (!self.keeps_topics_even || leaders(from) > leaders(to))
+                partition.condition == Condition::InSync
+                    && (!self.keeps_topics_even || leaders(from) > leaders(to))
             };
             while list.pop_if(|index| !may_move(*index)).is_some() {}
             Some((to, *list.last()?))
@@ -98,7 +99,12 @@ impl Handovers {
     /// Finds a shortest chain of handovers from `source` to a node whose `count` is lower by two or more. Returns each
     /// partition of the chain with its new leader. A chain is needed when the two nodes share no partition; the nodes
     /// in between keep their counts.
-    fn chain(&mut self, layout: &Layout, source: usize, count: impl Fn(usize) -> u32) -> Option<Vec<(usize, usize)>> {
+    fn chain(
+        &mut self,
+        layout: &Layout,
+        source: usize,
+        count: impl Fn(usize) -> u32,
+    ) -> Option<Vec<(usize, usize)>> {
         let mut reached = BTreeMap::new();
         let mut frontier = vec![source];
         loop {
@@ -111,7 +117,8 @@ impl Handovers {
                     }
                 }
             }
-            let emptiest = next.iter().copied().min_by_key(|node| (count(*node), layout.nodes[*node].preferred))?;
+            let emptiest =
+                next.iter().copied().min_by_key(|node| (count(*node), layout.nodes[*node].preferred))?;
             if count(emptiest) + 2 <= count(source) {
                 let nodes = std::iter::successors(Some(emptiest), |node| Some(reached.get(node)?.0));
                 return Some(nodes.filter_map(|node| Some((reached.get(&node)?.1, node))).collect());

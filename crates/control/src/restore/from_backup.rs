@@ -52,7 +52,8 @@ impl RestoreControl<'_> {
                 {
                     let factors = topic.partitions().map(|(_, known)| known.target_replicas().len());
                     let factor = factors.max().unwrap_or(0).min(brokers.len());
-                    placed = placer.place(None, topic.partition_count(), factor).unwrap_or_default().into_iter();
+                    placed =
+                        placer.place(None, topic.partition_count(), factor).unwrap_or_default().into_iter();
                 }
                 let former = registration.target_replicas();
                 let factor = former.len();

@@ -59,7 +59,8 @@ fn each_topic_and_all_together_are_even() {
 #[test]
 fn a_new_broker_gets_only_its_share_of_a_new_topic() {
     for seed in 0..20 {
-        let mut brokers: Vec<_> = (0..12).map(|id| broker(id, Some(["a", "b", "c"][id as usize / 4]), true)).collect();
+        let mut brokers: Vec<_> =
+            (0..12).map(|id| broker(id, Some(["a", "b", "c"][id as usize / 4]), true)).collect();
         for (old, more) in brokers[1..].iter_mut().zip(0..) {
             old.load = BrokerLoad { replicas: 300 + more, leaders: 100, preferred: 100 + more };
         }

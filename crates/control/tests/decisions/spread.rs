@@ -36,7 +36,9 @@ fn create(cluster: &mut Cluster, partitions: usize, factor: usize) {
 /// The level of these clusters is too low for pins, so the assignment does not count as made by hand.
 fn create_in_one_order(cluster: &mut Cluster, partitions: usize, factor: usize) {
     let brokers = cluster.image.cluster.broker_count() as i32;
-    let place = |id| (PartitionId(id), (0..factor as i32).map(|n| b(1 + (id + n) % brokers)).collect());
+    let first = cluster.image.topics.partition_count() as i32;
+    let place =
+        |id| (PartitionId(id), (0..factor as i32).map(|n| b(1 + (first + id + n) % brokers)).collect());
     let assignments = (0..partitions as i32).map(place).collect();
     let topic = NewTopic { name: format!("t{}", cluster.log.len()), assignments, ..NewTopic::default() };
     cluster.create(topic).expect("the brokers exist");

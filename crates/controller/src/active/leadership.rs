@@ -318,7 +318,8 @@ impl Leadership {
         let (at, ref planned, was_busy) = self.last_planned;
         let partitions = if was_busy { 0 } else { self.appender.latest().topics.partition_count() };
         let spacing_ms = i64::try_from(partitions / PLAN_PARTITIONS_PER_MS).unwrap_or(i64::MAX);
-        let factor = if was_busy || concerns_planner(planned, self.appender.latest()) { 1 } else { PLAN_IDLE_FACTOR };
+        let factor =
+            if was_busy || concerns_planner(planned, self.appender.latest()) { 1 } else { PLAN_IDLE_FACTOR };
         now.millis_since(at) / factor >= spacing_ms.max(PLAN_BUSY_MS)
     }
 

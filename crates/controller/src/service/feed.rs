@@ -182,7 +182,8 @@ impl Feed {
 
     fn is_history_long(&self) -> bool {
         let committed = self.committed.borrow();
-        committed.history.timelines().map(|timeline| timeline.records).fold(0, u64::saturating_add) > REPLAYED_RECORDS_MAX
+        committed.history.timelines().map(|timeline| timeline.records).fold(0, u64::saturating_add)
+            > REPLAYED_RECORDS_MAX
     }
 
     fn committed_end(&self) -> u64 {

@@ -55,7 +55,8 @@ pub struct PartitionCounts {
 
 impl PartitionCounts {
     fn add(&mut self, partition: &PartitionRegistration, sign: isize) {
-        let add = |count: &mut usize, applies| *count = count.saturating_add_signed(sign * isize::from(applies));
+        let add =
+            |count: &mut usize, applies| *count = count.saturating_add_signed(sign * isize::from(applies));
         add(&mut self.leaderless, partition.leader.is_none());
         add(&mut self.not_led_by_preferred, partition.leader != partition.preferred_leader());
         add(&mut self.reassigning, partition.is_reassigning());

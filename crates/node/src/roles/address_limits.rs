@@ -157,6 +157,9 @@ mod tests {
         let overrides = vec![(Host::Address(first), 1), (name("app"), 2), (name("unresolved"), 3)];
         let resolved = Resolved::from([("app".to_owned(), vec![first, second, third])]);
         let expected = AddressLimits { default: 0, overrides: [(first, 1), (second, 2), (third, 2)].into() };
-        assert_eq!(by_address(&ConnectionLimits { total: 9, per_address: 0, overrides }, &resolved), expected);
+        assert_eq!(
+            by_address(&ConnectionLimits { total: 9, per_address: 0, overrides }, &resolved),
+            expected
+        );
     }
 }

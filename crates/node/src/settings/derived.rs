@@ -406,7 +406,7 @@ fn control(settings: &ServerSettings) -> ControlConfig {
             .map(|_| settings.get(keys::KLAMM_PLANNER_ENABLE)),
         planner_settle_ms: number(settings, keys::KLAMM_PLANNER_SETTLE_MS),
         planner_rebuild_after_ms: number(settings, keys::KLAMM_PLANNER_REBUILD_AFTER_MS),
-        move_bytes_per_second: number(settings, keys::KLAMM_PLANNER_MOVE_BYTES_PER_SECOND),
+        move_bytes_per_second: settings.unsigned(keys::KLAMM_PLANNER_MOVE_BYTES_PER_SECOND),
         ..ControlConfig::default()
     }
 }

@@ -67,7 +67,10 @@ const OF_BROKERS: &[&str] = &[
 ];
 
 /// Leaves out the settings that are in `reported`, which no role reads.
-pub(super) fn of_missing_role<'a>(config: &NodeConfig, reported: impl Iterator<Item = &'a Notice>) -> Vec<Notice> {
+pub(super) fn of_missing_role<'a>(
+    config: &NodeConfig,
+    reported: impl Iterator<Item = &'a Notice>,
+) -> Vec<Notice> {
     let (beginnings, reason) = match (config.roles.broker, config.roles.controller) {
         (true, false) => (OF_CONTROLLERS, "only controllers read it, and this node is none; set it on them"),
         (false, true) => (OF_BROKERS, "only brokers read it, and this node is none; set it on them"),

@@ -72,7 +72,10 @@ mod tests {
         for racks in ["aaaabbbbcccc", "aaaaaabbbbbb", "aaaaaaaaaaaaaaaaaabc", "aaaaaaaaaabb"] {
             for me in 0..racks.len() {
                 let seen: Vec<_> = watched(racks, me, &[]).iter().map(|id| racks.as_bytes()[*id]).collect();
-                assert!(seen.len() <= WATCHED + 1 && seen.iter().any(|rack| *rack != seen[0]), "{racks} {me}");
+                assert!(
+                    seen.len() <= WATCHED + 1 && seen.iter().any(|rack| *rack != seen[0]),
+                    "{racks} {me}"
+                );
             }
         }
     }

@@ -90,12 +90,12 @@ async fn a_cordoned_broker_gets_no_replicas(cluster: &Cluster) {
     assert_refused(&verbs, "config set broker/3 cordoned.log.dirs=/other", "is not in log.dirs").await;
     // Nodes run in their homes, so this relative path names the directory (KAFKA-20901).
     verbs.rows("config set broker/3 cordoned.log.dirs=data").await;
-    until_status(&verbs, "the cordon", |status| column(status, "state")[2] == "up, cordoned").await;
+    assert_eq!(column(&status(&verbs).await, "state")[2], "up, cordoned");
     assert_refused(&verbs, "node replace 2 3 --yes", "broker 3 is cordoned").await;
     create_with(&cluster.admin(), "payments", 4, 2).await;
     assert_eq!(column(&status(&verbs).await, "final_replicas"), [4, 4, 0]);
     verbs.rows("config unset broker/3 cordoned.log.dirs").await;
-    until_status(&verbs, "its end", |status| column(status, "state")[2] == "up").await;
+    assert_eq!(column(&status(&verbs).await, "state")[2], "up");
     delete(&verbs, "payments").await;
 }
 

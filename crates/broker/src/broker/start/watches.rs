@@ -53,7 +53,10 @@ impl Links {
             isolation,
             own_response: service.ping_response(),
         };
-        tasks.spawn_on(essential("the silence watch", watch.run(options.silence_timeout_ms)), &options.liveness);
+        tasks.spawn_on(
+            essential("the silence watch", watch.run(options.silence_timeout_ms)),
+            &options.liveness,
+        );
         receiver
     }
 

@@ -112,7 +112,8 @@ fn each_topic_has_even_leaders_after_growing_from_3_to_12_brokers() {
         (4..=12).for_each(|id| world.add_broker(id, racks[(id as usize - 4) / 3]));
         world.settle();
         for topic in world.image.topics.topics() {
-            let led_by = |id| topic.partitions().filter(|(_, known)| known.replicas[0] == BrokerId(id)).count() as u32;
+            let led_by =
+                |id| topic.partitions().filter(|(_, known)| known.replicas[0] == BrokerId(id)).count() as u32;
             let leaders: Vec<_> = (1..=12).map(led_by).collect();
             assert!(spread(&leaders) <= 1, "{racks:?}, {}: {leaders:?}", topic.name);
         }

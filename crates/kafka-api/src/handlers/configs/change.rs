@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_broker::Deadline;
 use klamm_broker::backup::Backups;
-use klamm_rpc::Deadline;
 use klamm_broker::storage::cordon;
 use klamm_broker_coordinators::DeadLetterConfig;
 use klamm_config::{dead_letters, keys};

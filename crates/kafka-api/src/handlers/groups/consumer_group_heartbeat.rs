@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use klamm_broker_coordinators::{CoordinatorError, Groups};
 use klamm_coordinator::group::GroupRequest;
-use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};

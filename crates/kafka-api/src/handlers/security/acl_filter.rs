@@ -92,7 +92,8 @@ impl AclFilter {
         let stored: Vec<String> = match &self.name {
             Some(name) => self.stored_names(name, image),
             None => {
-                let acls = image.configs.acls_from(first_key).take_while(|(key, _)| key.starts_with(first_key));
+                let acls =
+                    image.configs.acls_from(first_key).take_while(|(key, _)| key.starts_with(first_key));
                 acls.map(|(_, stored)| stored.to_owned()).collect()
             }
         };
@@ -108,9 +109,13 @@ impl AclFilter {
     fn stored_names(&self, name: &str, image: &MetadataImage) -> Vec<String> {
         let mut names = Vec::new();
         for &resource in ResourceType::ALL {
-            let stored = |pattern, name: &str| ResourcePattern { resource, pattern, name: name.to_owned() }.stored_name();
+            let stored = |pattern, name: &str| {
+                ResourcePattern { resource, pattern, name: name.to_owned() }.stored_name()
+            };
             let prefixed = stored(PatternType::Prefixed, name);
-            names.extend(image.configs.acl_index().prefixes_of(&prefixed).map(|found| found.name().to_owned()));
+            names.extend(
+                image.configs.acl_index().prefixes_of(&prefixed).map(|found| found.name().to_owned()),
+            );
             names.extend([name, ResourcePattern::EVERY].map(|name| stored(PatternType::Literal, name)));
         }
         names
@@ -144,17 +149,24 @@ mod tests {
         ];
         let mut delta = klamm_metadata::MetadataDelta::new(MetadataImage::empty());
         for acl in &acls {
-            for entry in [acl.entry.clone(), AclEntry { principal: "User:ab".to_owned(), ..acl.entry.clone() }] {
+            for entry in
+                [acl.entry.clone(), AclEntry { principal: "User:ab".to_owned(), ..acl.entry.clone() }]
+            {
                 let resource = ConfigResource::Acls(acl.pattern.stored_name());
                 let value = Some(String::new());
-                let record = klamm_metadata::MetadataRecord::ConfigChanged { resource, key: entry.stored_key(), value };
+                let record = klamm_metadata::MetadataRecord::ConfigChanged {
+                    resource,
+                    key: entry.stored_key(),
+                    value,
+                };
                 delta.replay(&record).unwrap();
             }
         }
         let selected = |code, name: Option<&str>| {
             let pattern = PatternFilter::from_code(code).unwrap();
             let filter = AclFilter { pattern, name: name.map(str::to_owned), ..AclFilter::default() };
-            let of_one = AclFilter { principal: Some("User:a".to_owned()), ..filter.clone() }.select(delta.image());
+            let of_one =
+                AclFilter { principal: Some("User:a".to_owned()), ..filter.clone() }.select(delta.image());
             assert_eq!(filter.select(delta.image()).len(), 2 * of_one.len());
             (0..acls.len()).filter(|at| of_one.contains(&acls[*at])).collect::<Vec<_>>()
         };
