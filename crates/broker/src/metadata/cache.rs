@@ -31,6 +31,8 @@ pub struct NotApplied {
 pub struct MetadataCache {
     image: ArcSwap<MetadataImage>,
     applied: watch::Sender<Offset>,
+    /// Ahead of `image` while a publisher waits.
+    received: watch::Sender<Arc<MetadataImage>>,
     suspected_brokers: SuspectedBrokers,
     recently_fenced: RecentlyFenced,
 }
@@ -49,8 +51,10 @@ impl MetadataCache {
     /// A cache that starts with an image, all of which counts as applied.
     pub fn starting_with(image: MetadataImage) -> Self {
         let applied = watch::Sender::new(image.provenance.last_offset);
+        let image = Arc::new(image);
         Self {
-            image: ArcSwap::from_pointee(image),
+            received: watch::Sender::new(Arc::clone(&image)),
+            image: ArcSwap::new(image),
             applied,
             suspected_brokers: SuspectedBrokers::default(),
             recently_fenced: RecentlyFenced::default(),
@@ -143,6 +147,16 @@ impl MetadataCache {
     /// Brokers that were fenced while they served, within the last ten seconds, and have not come back.
     pub fn recently_fenced(&self) -> BTreeSet<BrokerId> {
         self.recently_fenced.in_image(&self.image())
+    }
+
+    /// Waits until the last image from the feed satisfies `condition`. The publishers may not have got that image yet.
+    pub(crate) async fn until_received(&self, condition: impl Fn(&MetadataImage) -> bool) {
+        // It cannot fail while `self` has the sender.
+        drop(self.received.subscribe().wait_for(|image| condition(image)).await);
+    }
+
+    pub(super) fn on_received(&self, image: Arc<MetadataImage>) {
+        self.received.send_replace(image);
     }
 
     /// Replaces the image; images come in order.

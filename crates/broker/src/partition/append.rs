@@ -134,6 +134,10 @@ impl PartitionHandle {
     /// Stops acknowledging with `acks=1`, because `successor` is elected for `epoch`. Returns whether there is nothing
     /// left to wait for.
     pub fn hand_over(&self, successor: BrokerId, epoch: LeaderEpoch) -> bool {
+        // A write that hangs may hold the log's lock, and then no follower is served.
+        if self.shared.disks.current().hangs_in_writes() {
+            return true;
+        }
         let Ok(mut state) = self.enter() else { return true };
         state.successor_epoch = state.successor_epoch.max(epoch);
         let end = state.unreplicated_end.min(self.log().log_end_offset());

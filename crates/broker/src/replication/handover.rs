@@ -9,23 +9,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, LeaderEpoch};
+use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use tokio::time::{sleep, timeout};
 
 use crate::blocking::run_blocking;
-use crate::metadata::MetadataPublisher;
+use crate::metadata::{MetadataCache, MetadataPublisher};
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
 
-/// A follower of a broker with a slow disk is seconds behind. All later metadata waits too, so it gets no longer.
+/// A follower of a broker with a slow disk is seconds behind. Later metadata waits too, unless it reports a failure.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A partition that this broker leads, and for which another leader is elected.
 pub(crate) struct Outgoing {
@@ -59,6 +60,7 @@ pub(crate) async fn drain(mut left: Vec<Outgoing>) {
 pub(crate) struct Handovers {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) peers: BrokerPeers,
+    pub(crate) metadata: Arc<MetadataCache>,
 }
 
 impl MetadataPublisher for Handovers {
@@ -85,6 +87,7 @@ impl Handovers {
         let kept = changes.leaders.iter().chain(&changes.followers).map(|one| (one.topic, one.partition));
         let mut outgoing: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut incoming: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut moved = Vec::new();
         for (topic, index) in kept.chain(changes.deletes.iter().map(|one| (one.topic, one.partition))) {
             let Some(new) = image.topics.partition(topic, index) else { continue };
             let old = delta.base().topics.partition(topic, index).and_then(|old| old.leader);
@@ -104,17 +107,35 @@ impl Handovers {
                         leader_epoch: new.leader_epoch.0,
                     });
                 }
-                _ => {}
+                _ => continue,
             }
+            moved.push((topic, index));
         }
         let drains = outgoing.into_iter().map(|(successor, left)| self.while_linked(successor, drain(left)));
         let calls = incoming
             .into_iter()
             .map(|(leader, elected)| self.while_linked(leader, self.call(leader, elected)));
-        tokio::join!(join_all(drains), join_all(calls));
+        let has_failure = |newer: &MetadataImage| has_failure(image, newer, &moved);
+        tokio::select! {
+            biased;
+            _ = join(join_all(drains), join_all(calls)) => {}
+            () = self.metadata.until_received(has_failure) => {}
+            () = self.until_unfit_to_lead(image, &moved) => {}
+        }
     }
 
-    /// No record can pass a dead link, and the metadata that fences its other end must not wait.
+    /// A successor that cannot flush must apply its election, or the controller would ignore its report of that.
+    async fn until_unfit_to_lead(&self, image: &MetadataImage, moved: &[(TopicId, PartitionId)]) {
+        let is_unfit = |&(topic, index): &(TopicId, PartitionId)| {
+            leader(image, (topic, index)) == Some(self.replicas.node_id())
+                && self.replicas.partition(topic, index).is_ok_and(|replica| replica.is_disk_hung())
+        };
+        while !moved.iter().any(is_unfit) {
+            sleep(DISK_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// No record can pass a dead link.
     async fn while_linked<T>(&self, peer: BrokerId, work: impl Future<Output = T>) {
         tokio::select! {
             biased;
@@ -135,4 +156,15 @@ impl Handovers {
         let request = pb::HandOverRequest { cluster_id, from_broker: identity.node_id().0, partitions };
         Deadline::after(TIMEOUT).run(ReplicationClient::new(channel).hand_over(request)).await.ok()
     }
+}
+
+/// Whether `newer` has fenced a broker, or has replaced the successor that `image` elects for a `moved` partition.
+fn has_failure(image: &MetadataImage, newer: &MetadataImage, moved: &[(TopicId, PartitionId)]) -> bool {
+    let is_fenced = |id| newer.cluster.broker(id).is_none_or(|broker| broker.fenced);
+    image.cluster.brokers().any(|broker| !broker.fenced && is_fenced(broker.id))
+        || moved.iter().any(|key| leader(image, *key) != leader(newer, *key))
+}
+
+fn leader(image: &MetadataImage, (topic, index): (TopicId, PartitionId)) -> Option<BrokerId> {
+    image.topics.partition(topic, index)?.leader
 }

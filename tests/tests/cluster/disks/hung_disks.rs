@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use klamm_client::{Admin, PartitionView, ProducerOptions};
+use klamm_client::{Acks, Admin, PartitionView, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::disk::{Disk, Frozen};
 use klamm_tests::requests::metric;
@@ -223,6 +223,32 @@ async fn a_disk_with_slow_syncs_is_demoted() {
     let mut cluster = disks.start("", SHORT).await;
     let hurt = follower(&cluster).await;
     survive(&mut cluster, &disks, Fault::SlowSyncs(SECOND / 5), hurt).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_handover_does_not_wait_for_a_successor_whose_disk_hangs() {
+    let Some(disks) = Disks::new("a_handover_does_not_wait_for_a_successor_whose_disk_hangs") else { return };
+    let mut cluster = disks.start("", DEFAULT).await;
+    let successor = follower(&cluster).await;
+    let leader = successor % 3 + 1;
+    let third = leader % 3 + 1;
+    let partitions = create(&cluster.admin(), "orders", 1).await;
+    let verbs = Verbs::at(&cluster, leader);
+    verbs.rows(&format!("partition move orders-0={leader},{successor},{third} --wait")).await;
+    verbs.rows("partition elect orders-0").await;
+    let options = ProducerOptions { acks: Acks::Leader, ..ProducerOptions::default() };
+    let writers = Writers::start(&cluster.client(), &options, &partitions, Duration::from_millis(10));
+    verbs.rows(&format!("partition move orders-0={successor},{leader},{third} --wait")).await;
+    until_they_grow(&cluster, leader, &partitions).await;
+
+    let frozen = disks.inject(Fault::HungSyncs, successor);
+    verbs.run(&["partition", "elect", "orders-0", "--timeout", "60"]).await;
+    until_left(&cluster, successor, &partitions.iter().cloned().collect()).await;
+    until_they_grow(&cluster, leader, &partitions).await;
+    writers.stop().await;
+    drop(frozen);
+    let log = cluster.node(leader).log_end(usize::MAX);
+    assert!(!log.contains("leadership moves before"), "the handover has timed out: {log}");
 }
 
 /// Prints the figures of `docs/reference/measurements.md`.
