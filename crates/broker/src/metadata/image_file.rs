@@ -1,7 +1,8 @@
 //! An image of the metadata in a file: a line that names the format, a CRC-32C, and a `StoredImage`.
 //!
 //! A broker appends later changes as further fields of that message, syncs them, and then updates the checksum. So
-//! the valid part of a file is the sequence of fields that has its checksum.
+//! the valid part of a file is the sequence of fields that has its checksum. That checksum is inverted, so that 0.5.0
+//! rejects the file instead of ignoring its changes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -84,7 +85,7 @@ fn valid_part(body: &[u8], stored_crc: u32) -> Option<&[u8]> {
     {
         crc = crc32c::crc32c_append(crc, &rest[..rest.len() - next.len()]);
         rest = next;
-        valid = (crc == stored_crc).then(|| &body[..body.len() - rest.len()]).or(valid);
+        valid = [crc, !crc].contains(&stored_crc).then(|| &body[..body.len() - rest.len()]).or(valid);
     }
     valid
 }
@@ -114,7 +115,8 @@ impl WrittenImage {
         let file =
             fs.open(&self.path, OpenMode::Write).ok().filter(|file| file.len().ok() == Some(self.len))?;
         let crc = crc32c::crc32c_append(self.crc, &bytes);
-        for (bytes, position) in [(bytes.as_slice(), self.len), (&crc.to_be_bytes(), FORMAT.len() as u64)] {
+        for (bytes, position) in [(bytes.as_slice(), self.len), (&(!crc).to_be_bytes(), FORMAT.len() as u64)]
+        {
             write_all_at(file.as_ref(), bytes, position).and_then(|()| file.sync_data()).ok()?;
         }
         Some(Self { len, crc, ..self })
@@ -166,7 +168,7 @@ mod tests {
         }
         assert!(read(after[..before.len()].to_vec()).is_err(), "it has lost a change");
         let (crc, body) = after[FORMAT.len()..].split_first_chunk().unwrap();
-        assert_eq!(u32::from_be_bytes(*crc), crc32c::crc32c(body), "as earlier releases check it");
+        assert_ne!(u32::from_be_bytes(*crc), crc32c::crc32c(body), "earlier releases must reject it");
         let large = [change(3, set("e", 21_000)), change(4, set("f", 21_000))].concat();
         assert!(written.append(&fs, large).is_none());
     }
