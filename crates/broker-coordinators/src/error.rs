@@ -22,7 +22,7 @@ pub enum CoordinatorError {
     TimedOut,
     /// The records cannot be stored: they are larger than `max.message.bytes`. Kafka: UNKNOWN_SERVER_ERROR.
     #[error(
-        "the coordinator's records are too large: the limits are max.message.bytes of its internal topic, and 64 MiB before compression"
+        "the coordinator cannot store the records; their limits are max.message.bytes of its internal topic, and 64 MiB before compression"
     )]
     Unstorable,
     /// The producer of a transaction was fenced. Kafka: INVALID_PRODUCER_EPOCH.

@@ -35,6 +35,12 @@ impl ConnectionSlots {
         is_free.then(|| TakenSlot(self.0.clone()))
     }
 
+    /// Takes a slot even at the limit.
+    pub(crate) fn force_take(&self) -> TakenSlot {
+        self.0.send_modify(|count| count.open += 1);
+        TakenSlot(self.0.clone())
+    }
+
     pub(crate) async fn take(&self) -> TakenSlot {
         let mut changes = self.0.subscribe();
         loop {

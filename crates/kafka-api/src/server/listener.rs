@@ -40,6 +40,9 @@ pub trait ProtocolRouter: Send + Sync + 'static {
     /// Peeks at the first bytes for a limited time, and returns the connection if its protocol is Kafka. `None` if
     /// the connection was passed to the other protocol, or was closed because it sent nothing in time.
     fn sort(&self, socket: TcpStream) -> BoxFuture<Option<TcpStream>>;
+
+    /// Whether Kafka connections are accepted beyond `max.connections`. They still count towards it.
+    fn is_unlimited(&self) -> bool;
 }
 
 /// A bound socket. Clients can connect, but are not served before [`Self::start`].
@@ -424,7 +427,10 @@ async fn sort(
         sorted = sorter.sort(socket) => Some(sorted?),
         () = unsorted.displaced() => None,
     };
-    let slot = socket.as_ref().and_then(|_| server.connections.try_take());
+    let slot = socket.as_ref().and_then(|_| match sorter.is_unlimited() {
+        true => Some(server.connections.force_take()),
+        false => server.connections.try_take(),
+    });
     // The refusal is counted before the socket is closed.
     if slot.is_none() {
         server.metrics.refused_full();

@@ -15,9 +15,14 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0";
 #[derive(Default)]
 struct FirstByte {
     kept: Arc<AtomicUsize>,
+    is_unlimited: bool,
 }
 
 impl ProtocolRouter for FirstByte {
+    fn is_unlimited(&self) -> bool {
+        self.is_unlimited
+    }
+
     fn sort(&self, socket: TcpStream) -> BoxFuture<Option<TcpStream>> {
         let kept = self.kept.clone();
         Box::pin(async move {
@@ -67,6 +72,17 @@ fn other_nodes_are_served_when_clients_are_too_many() {
     eventually("the other protocol is kept", || kept.load(Ordering::Relaxed) == 1);
     drop(client);
     eventually("the client is gone", || test.counts().connections_closed == 1);
+    test.assert_serves();
+}
+
+#[test]
+fn an_unlimited_listener_serves_clients_at_the_limit() {
+    let sorter = Arc::new(FirstByte { is_unlimited: true, ..FirstByte::default() });
+    let config = SocketServerConfig { connections_max: 1, ..config() };
+    let test = TestServer::start_as(config, |listener| listener.shared(sorter));
+    let mut client = test.connect();
+    client.send(&crate::harness::api_versions(4, 1));
+    eventually("the client is served", || test.counts().responses_sent == 1);
     test.assert_serves();
 }
 

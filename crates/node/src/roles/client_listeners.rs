@@ -133,6 +133,7 @@ impl BoundSockets {
             }
         };
         let serving = tasks::spawn_on(runtime, Box::pin(essential("the server for other brokers", server)));
+        let has_other_listeners = self.sockets.iter().any(|(name, _)| *name != self.inter_broker);
         let mut running = Vec::new();
         for (name, socket) in self.sockets {
             let unusable = |source| NodeError::Listener { name: name.clone(), source };
@@ -145,6 +146,7 @@ impl BoundSockets {
                     router: router.clone(),
                     links: self.links.clone(),
                     listener: name.as_str().into(),
+                    has_other_listeners,
                 };
                 listener =
                     listener.shared(Arc::new(sorter)).accepting_on(&self.liveness).map_err(unusable)?;
@@ -205,11 +207,17 @@ struct BrokerSorter {
     router: LinkRouter,
     links: Arc<NodeLinks>,
     listener: Arc<str>,
+    has_other_listeners: bool,
 }
 
 impl ProtocolRouter for BrokerSorter {
+    /// As in Kafka. It lets an operator in while applications use all connections.
+    fn is_unlimited(&self) -> bool {
+        self.has_other_listeners
+    }
+
     fn sort(&self, socket: TcpStream) -> BoxFuture<Option<TcpStream>> {
-        let Self { router, links, listener } = self.clone();
+        let Self { router, links, listener, .. } = self.clone();
         Box::pin(async move {
             match first_bytes(&socket, FIRST_BYTES_TIMEOUT).await {
                 // Nodes speak at once, so a silent connection is a client's.
