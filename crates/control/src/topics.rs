@@ -32,6 +32,10 @@ pub struct NewTopic {
     /// A random number that is the same in all attempts of one request. It becomes the second half of the
     /// topic's id. The first half is drawn anew, so an attempt after a deletion never reuses an id.
     pub token: Option<u64>,
+    /// The requesting broker's `num.partitions`; 0 if unknown. It replaces a default of 1.
+    pub broker_partitions: u32,
+    /// The same for `default.replication.factor`, if so many brokers are registered.
+    pub broker_replication_factor: u32,
 }
 
 /// A topic that was created.
@@ -256,9 +260,13 @@ impl ReplicationControl<'_> {
         room: usize,
     ) -> Outcome<Vec<PartitionRegistration>> {
         if topic.assignments.is_empty() {
-            let partitions = topic.partitions.unwrap_or_else(|| saturated(self.config.num_partitions));
-            let factor = topic.replication_factor;
-            let factor = factor.unwrap_or_else(|| i32::from(self.config.default_replication_factor));
+            let default = |own, of_broker: u32| saturated(if own == 1 { of_broker.max(1) } else { own });
+            let partitions = default(self.config.num_partitions, topic.broker_partitions);
+            let partitions = topic.partitions.unwrap_or(partitions);
+            let fits = topic.broker_replication_factor as usize <= self.image.cluster.brokers().count();
+            let of_broker = if fits { topic.broker_replication_factor } else { 0 };
+            let factor = default(self.config.default_replication_factor.into(), of_broker);
+            let factor = topic.replication_factor.unwrap_or(factor);
             // If both are wrong, Kafka reports the replication factor.
             let rejected = TopicError::InvalidReplicationFactor { replication_factor: factor };
             let factor = usize::try_from(factor).ok().filter(|factor| *factor > 0).ok_or(rejected)?;

@@ -112,6 +112,21 @@ fn a_broker_that_stops_gets_only_the_replicas_that_need_it() {
 }
 
 #[test]
+fn a_brokers_defaults_apply_unless_the_controller_has_its_own() {
+    let mut cluster = Cluster::new(3);
+    let mut shape = |name: &str, own: u16, broker_replication_factor| {
+        cluster.config.num_partitions = own.into();
+        cluster.config.default_replication_factor = own;
+        let topic = NewTopic { broker_partitions: 6, broker_replication_factor, ..assigned(name, &[]) };
+        let created = cluster.create(topic).expect("possible");
+        (created.partitions, created.replication_factor)
+    };
+    assert_eq!(shape("of-broker", 1, 3), (6, 3));
+    assert_eq!(shape("of-controller", 2, 3), (2, 2));
+    assert_eq!(shape("too-few-brokers", 1, 4), (6, 1));
+}
+
+#[test]
 fn a_repeated_creation_succeeds_only_for_the_topic_that_it_has_made() {
     let mut cluster = Cluster::new(3);
     let with_token = |token| NewTopic { token, ..new("t", 2, 3) };

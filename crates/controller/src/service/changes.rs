@@ -62,6 +62,8 @@ fn new_topic(topic: pb::NewTopic) -> NewTopic {
         assignments: assignments.collect(),
         configs: topic.configs.into_iter().map(|config| (config.key, config.value)).collect(),
         token: (topic.token != 0).then_some(topic.token),
+        broker_partitions: topic.broker_partitions,
+        broker_replication_factor: topic.broker_replication_factor,
     }
 }
 

@@ -661,6 +661,12 @@ pub struct NewTopic {
     /// request knows its own topic and succeeds again. Controllers up to 0.4.0 ignore it.
     #[prost(fixed64, tag = "6")]
     pub token: u64,
+    /// The broker's `num.partitions` and `default.replication.factor`; 0 if unknown. They replace a controller's
+    /// default of 1. Controllers up to 0.5.0 ignore them.
+    #[prost(uint32, tag = "7")]
+    pub broker_partitions: u32,
+    #[prost(uint32, tag = "8")]
+    pub broker_replication_factor: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfigEntry {

@@ -317,12 +317,11 @@ impl Quorum {
             name: TOPIC.to_owned(),
             partitions: Some(scenario.partitions),
             replication_factor: Some(scenario.replication_factor),
-            assignments: Vec::new(),
-            token: None,
             configs: configs
                 .filter(|(_, is_on)| *is_on)
                 .map(|(key, _)| (key.to_owned(), "true".to_owned()))
                 .collect(),
+            ..NewTopic::default()
         };
         let control = ReplicationControl::new(&image, &self.config);
         let created = self.append_created(control.create_topics(&[wanted], &AnySetting, chance.source()));
