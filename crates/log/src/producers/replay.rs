@@ -122,7 +122,8 @@ fn replay_segment(
             damage.push(DamagedRange { start: expected, end: base_offset });
         }
         expected.advance_to(batch.header.next_offset());
-        if base_offset >= offsets.start && batch.header.has_producer_id() {
+        // The log may start inside a batch, whose other records still belong to their transaction.
+        if batch.header.next_offset() > offsets.start && batch.header.has_producer_id() {
             aborted.extend(replay_batch(producers, &batch, file.as_ref()).describe_with("read", path)?);
         }
     }

@@ -40,6 +40,10 @@ impl Disk {
 }
 
 fn open_in(fs: Arc<dyn LogFs>, data: &Path, config: &LogConfig) -> (Arc<Log>, RecoveryReport) {
+    open_at(fs, data, config, Offset::ZERO)
+}
+
+fn open_at(fs: Arc<dyn LogFs>, data: &Path, config: &LogConfig, start: Offset) -> (Arc<Log>, RecoveryReport) {
     let dir = LogDir::new(fs, data, FileCache::new(100));
     let points = dir.load_recovery_points().unwrap();
     let partition = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(3));
@@ -51,7 +55,7 @@ fn open_in(fs: Arc<dyn LogFs>, data: &Path, config: &LogConfig) -> (Arc<Log>, Re
         config: Arc::new(config.clone()),
         producers: ProducerLimits::default(),
         flush_point,
-        log_start_offset: Offset::ZERO,
+        log_start_offset: start,
         high_watermark: Offset::ZERO,
         now: NOW,
     })
@@ -511,6 +515,20 @@ fn the_last_stable_offset_waits_for_transactions() {
         assert_eq!((aborted[0].producer_id, aborted[0].first_offset), (ProducerId(1), Offset(1)));
         log.checkpoint().unwrap();
     }
+}
+
+#[test]
+fn a_transaction_stays_open_after_a_crash_if_the_log_starts_inside_its_batch() {
+    let disk = Disk::new(LogConfig::default());
+    let (log, _) = disk.open();
+    append(&log, producer_batch(1, 0, 0, &["deleted", "kept"]).transactional()).unwrap();
+    log.flush().unwrap();
+    let (log, _) = open_at(Arc::new(disk.fs.clone()), Path::new("/data"), &disk.config, Offset(1));
+    log.advance_high_watermark(log.log_end_offset());
+    assert_eq!(log.last_stable_offset(), Offset(1));
+    end_txn(&log, 1, TransactionResult::Abort);
+    log.advance_high_watermark(log.log_end_offset());
+    assert_eq!(log.read(Offset(1), 1 << 20, FetchIsolation::LastStable).unwrap().aborted.len(), 1);
 }
 
 #[test]
