@@ -181,10 +181,21 @@ impl LogReader {
         })
     }
 
-    /// Whether a read at `offset` reads and checks its batches, and so may wait for the disk.
+    /// Whether a read at `offset` reads and checks its batches.
     pub fn is_checked_at(&self, offset: Offset) -> bool {
         let active_base = self.segments.read().last().map_or(offset, |active| active.base_offset());
         offset < active_base.max(self.recovery_point())
+    }
+
+    /// Whether a read at `offset` may wait for the disk: it is checked, or too far back to be surely in the page cache.
+    pub fn may_wait_at(&self, offset: Offset) -> bool {
+        const CACHED_BYTES: u128 = 1 << 20;
+        let end = self.log_end_offset();
+        let is_far_back = |active: &Arc<Segment>| {
+            let behind = u128::from(active.size()) * u128::from(offset.distance_to(end));
+            behind > CACHED_BYTES * u128::from(active.base_offset().distance_to(end))
+        };
+        self.is_checked_at(offset) || offset < end && self.segments.read().last().is_some_and(is_far_back)
     }
 
     /// Like [`read`](Self::read) up to the log end, but the tail is checked too. It serves repairs, and reads

@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 
 use super::PartitionHandle;
 
-/// A consumer that is at most about this far behind does not queue behind those that replay a log.
+/// A consumer that is at most about this far behind, or past the recovery point, does not queue behind those that replay a log.
 const NEAR_BYTES: u128 = 1 << 20;
 /// Of either kind. A partition whose reads hang must not take all permits of its disk.
 const READERS_MAX: usize = 3;
@@ -25,11 +25,11 @@ impl PartitionHandle {
         let log = self.log();
         let start = log.local_start_offset();
         let end = log.high_watermark();
-        if !(start..end).contains(&offset) || !log.is_checked_at(offset) {
+        if !(start..end).contains(&offset) || !log.may_wait_at(offset) {
             return None;
         }
         let behind = u128::from(log.size_bytes()) * u128::from(offset.distance_to(end));
-        let is_near = behind <= NEAR_BYTES * u128::from(start.distance_to(end));
+        let is_near = behind <= NEAR_BYTES * u128::from(start.distance_to(end)) || !log.is_checked_at(offset);
         let disk = self.shared.disks.current();
         let own = self.shared.reads.get_or_init(|| [(); 2].map(|()| Arc::new(Semaphore::new(READERS_MAX))));
         Some(

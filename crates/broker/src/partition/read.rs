@@ -68,7 +68,7 @@ impl PartitionReader {
         let read = || self.log.read_for_consumer(request.offset, bytes_max, request.isolation.bound());
         // Old records may come from the disk, and the other tasks of this thread must not wait for that.
         let may_block =
-            request.offset >= self.log.local_start_offset() && self.log.is_checked_at(request.offset);
+            request.offset >= self.log.local_start_offset() && self.log.may_wait_at(request.offset);
         let read = if may_block { block_in_place(read) } else { read() };
         let mut outcome = match read {
             Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) if diverging.is_some() => {

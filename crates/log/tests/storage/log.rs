@@ -532,6 +532,16 @@ fn a_transaction_stays_open_after_a_crash_if_the_log_starts_inside_its_batch() {
 }
 
 #[test]
+fn a_read_may_wait_for_the_disk_unless_it_is_near_the_end() {
+    let (log, _) = Disk::new(LogConfig::default()).open();
+    for _ in 0..8 {
+        append(&log, batch(&[&"x".repeat(300_000)])).unwrap();
+    }
+    assert!(!log.is_checked_at(Offset(0)));
+    assert_eq!([0, 4, 5, 8].map(|offset| log.may_wait_at(Offset(offset))), [true, true, false, false]);
+}
+
+#[test]
 fn times_are_found() {
     let (log, _) = Disk::new(small_segments()).open();
     for i in 0..40 {
