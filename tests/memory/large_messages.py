@@ -19,7 +19,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import Cluster, Node, wait_for
+from harness import Cluster, Container, wait_for
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 PEERS = range(1, 13)
@@ -29,37 +29,6 @@ PATIENCE = 900
 MESSAGE_TOO_LARGE = 10
 UNKNOWN_PARTITION_OR_LEADER = (3, 6)
 CLIENT = {"bootstrap.servers": "127.0.0.1:9092", "log_level": 0}
-
-
-def parent_cgroup() -> tuple[Path, str]:
-    """The cgroup below which memory can be limited, and the name of the limit's file."""
-    own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
-    if "memory" in own:
-        return Path("/sys/fs/cgroup/memory" + own["memory"]), "memory.limit_in_bytes"
-    path = Path("/sys/fs/cgroup" + own[""])
-    return next(one for one in (path, *path.parents) if "memory" in (one / "cgroup.subtree_control").read_text()), "memory.max"
-
-
-class Container:
-    """The cgroup of one node."""
-
-    def __init__(self, node: Node, mib: int) -> None:
-        parent, limit = parent_cgroup()
-        self.node = node
-        self.peak_mib = 0
-        self.path = parent / f"klamm-{os.getpid()}-{node.id}"
-        self.path.mkdir()
-        (self.path / limit).write_text(str(mib << 20))
-        node.launcher = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self.path / "cgroup.procs")]
-
-    def measure(self) -> None:
-        statistics = dict(line.split() for line in (self.path / "memory.stat").read_text().splitlines())
-        self.peak_mib = max(self.peak_mib, int(statistics.get("anon") or statistics["rss"]) >> 20)
-
-    def remove(self) -> None:
-        if self.node.is_running():
-            self.node.kill()
-        self.path.rmdir()
 
 
 def create(topic: str, replicas: list[list[int]], codec: str = "producer") -> None:
@@ -112,6 +81,13 @@ def consumed_sizes(topic: str, partition: int, count: int) -> list[int]:
     return sizes
 
 
+def first_offset_by_time(topic: str, partition: int) -> int:
+    consumer = Consumer({**CLIENT, "group.id": "unused"})
+    found = consumer.offsets_for_times([TopicPartition(topic, partition, 1)], PATIENCE)
+    consumer.close()
+    return found[0].offset
+
+
 def run_load(cluster: Cluster, largest: int) -> None:
     sizes = [1 << 10, 100 << 10, 1 << 20, 3 << 20, largest // 5, largest // 2, largest - 1024]
     batches = [batches_of(cluster, codec, sizes) for codec in CODECS]
@@ -132,6 +108,7 @@ def run_load(cluster: Cluster, largest: int) -> None:
         list(threads.map(lambda n: produce_all(TARGET, *partitions[n], batches[n % len(CODECS)]), range(PRODUCERS)))
         cluster.klamm(f"cluster health --wait {PATIENCE} --brokers {TARGET}")
         assert list(threads.map(lambda one: consumed_sizes(*one, len(sizes)), partitions)) == [sizes] * PRODUCERS
+        assert list(threads.map(lambda one: first_offset_by_time(*one), partitions)) == [0] * PRODUCERS
 
 
 def main(path: Path, mib: int) -> None:

@@ -60,13 +60,8 @@ impl Handler for ListOffsetsHandler {
         request: ListOffsetsRequest,
     ) -> PendingResponse<ListOffsetsResponse> {
         let version = context.version;
-        let asked = request.topics.iter().flat_map(|topic| &topic.partitions);
-        let reads_records = asked.clone().any(|partition| {
-            matches!(
-                query(version, partition.timestamp),
-                Some(OffsetQuery::At(_) | OffsetQuery::MaxTimestamp)
-            )
-        });
+        let mut asked = request.topics.iter().flat_map(|topic| &topic.partitions);
+        let reads_records = asked.any(|partition| is_search(version, partition));
         let lookup = Lookup { plane: Arc::clone(&self.plane), version };
         let syncing = lookup.syncing_partitions(&request);
         if !reads_records && syncing.is_empty() {
@@ -82,7 +77,13 @@ impl Handler for ListOffsetsHandler {
             }
             let timeout_ms = request.timeout_ms;
             let local = lookup.clone();
-            let Ok((mut response, searches)) = spawn_for_client(move || local.answer(request)).await else {
+            let threads = lookup.codec_threads(&request);
+            let answer = move || local.answer(request);
+            let answered = match threads {
+                Some(threads) => context.client.clone().spawn_codec(threads, answer).await,
+                None => spawn_for_client(answer).await.ok(),
+            };
+            let Some((mut response, searches)) = answered else {
                 return Response::CloseConnection;
             };
             lookup.search_remotely(&mut response, searches, started, timeout_ms).await;
@@ -104,6 +105,10 @@ fn query(version: i16, timestamp: i64) -> Option<OffsetQuery> {
         _ => return None,
     };
     (version >= since).then_some(query)
+}
+
+fn is_search(version: i16, asked: &ListOffsetsPartition) -> bool {
+    matches!(query(version, asked.timestamp), Some(OffsetQuery::At(_) | OffsetQuery::MaxTimestamp))
 }
 
 /// The indexes of a topic and of its partition in the response.
@@ -128,6 +133,22 @@ struct Lookup {
 }
 
 impl Lookup {
+    /// A search reads and decompresses whole batches. If they may be large, returns how many codec threads' memory that
+    /// needs.
+    fn codec_threads(&self, request: &ListOffsetsRequest) -> Option<u64> {
+        const LARGE_BATCH_BYTES: u64 = 2 << 20;
+        let image = self.plane.image();
+        let batch_bytes_max = request.topics.iter().filter_map(|ListOffsetsTopic { name, partitions }| {
+            let topic = DataPlane::topic(&image, &TopicKey::Name(name.as_str().into())).ok()?;
+            let mut searched = partitions.iter().filter(|asked| is_search(self.version, asked));
+            let partition =
+                searched.find_map(|asked| self.plane.partition(&topic, asked.partition_index).ok())?;
+            Some(u64::from(partition.log().config().max_message_bytes))
+        });
+        let bytes = batch_bytes_max.max().filter(|bytes| *bytes > LARGE_BATCH_BYTES)?;
+        Some(1 + bytes / self.plane.config.codec_bytes_max)
+    }
+
     /// The partitions whose last records wait only for this broker's disk, with their ends. Kafka shows such
     /// records as soon as it has acknowledged them, and applications count on that.
     fn syncing_partitions(&self, request: &ListOffsetsRequest) -> Vec<(PartitionHandle, Offset)> {
