@@ -300,6 +300,9 @@ impl Broker {
     /// # Errors
     /// The first [`ShutdownError`]; everything is stopped nevertheless.
     pub async fn shut_down(&self, deadline: Deadline) -> Result<(), ShutdownError> {
+        // A leadership that is still on its way here must not move on before its records have arrived.
+        let settled = self.metadata.until_settled_past(self.metadata.applied_offset().plus(-1));
+        let _ = tokio::time::timeout_at(deadline.instant(), settled).await;
         let released = self.lifecycle.shut_down(deadline).await;
         if let Err(error) = &released {
             tracing::warn!(

@@ -23,3 +23,8 @@ pub use loader::{LoaderFault, MetadataLoader};
 pub use publisher::MetadataPublisher;
 pub(crate) use store::ImageStore;
 pub use suspected_brokers::{NOTICE_TIME, SUSPICION_TIME};
+
+/// Whether the cluster stores its own state in the topic.
+pub fn is_internal_topic(topic: &str) -> bool {
+    ["__consumer_offsets", "__transaction_state", "__share_group_state"].contains(&topic)
+}

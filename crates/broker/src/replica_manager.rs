@@ -2,6 +2,7 @@
 
 mod apply;
 mod demotion;
+mod holds;
 mod idleness;
 mod lags;
 mod maintenance;
@@ -38,6 +39,8 @@ use crate::storage::moves::DirMoves;
 use crate::tier::Tier;
 
 pub use crate::partition_unavailable::PartitionUnavailable;
+pub(crate) use holds::Election;
+use holds::Hold;
 use idleness::Idleness;
 pub use lags::{LaggingReplica, ReplicaLags};
 pub(crate) use offline::UnreportedReplica;
@@ -48,7 +51,7 @@ pub use strays::StrayRemovalError;
 pub use trash_room::TrashRoom;
 
 /// One partition, by identity.
-type Key = (TopicId, PartitionId);
+pub(crate) type Key = (TopicId, PartitionId);
 
 /// The replicas of a broker.
 #[derive(Debug)]
@@ -61,6 +64,7 @@ pub struct ReplicaManager {
     timers: PartitionTimers,
     /// Ordered, so that a scan visits the replicas roughly as they lie in memory.
     hosted: RwLock<BTreeMap<Key, Hosted>>,
+    holds: Mutex<BTreeMap<Key, Hold>>,
     pub(crate) idleness: Idleness,
     pub(crate) removed: RemovedLogs,
     moves: Arc<DirMoves>,
@@ -119,6 +123,7 @@ impl ReplicaManager {
             context: Arc::new(context),
             dirs,
             hosted: RwLock::default(),
+            holds: Mutex::default(),
             removed: RemovedLogs::default(),
             requested_scrubs: RequestedScrubs::default(),
             store_watch: StoreWatch::default(),

@@ -31,10 +31,27 @@ pub struct NotApplied {
 pub struct MetadataCache {
     image: ArcSwap<MetadataImage>,
     applied: watch::Sender<Offset>,
-    /// Ahead of `image` while a publisher waits.
-    received: watch::Sender<Arc<MetadataImage>>,
+    /// For each handover in progress, the last offset before its election.
+    unsettled: watch::Sender<Vec<Offset>>,
     suspected_brokers: SuspectedBrokers,
     recently_fenced: RecentlyFenced,
+}
+
+/// Holds back [`MetadataCache::settled_offset`] until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Unsettled {
+    offsets: watch::Sender<Vec<Offset>>,
+    after: Offset,
+}
+
+impl Drop for Unsettled {
+    fn drop(&mut self) {
+        self.offsets.send_modify(|offsets| {
+            if let Some(position) = offsets.iter().position(|offset| *offset == self.after) {
+                offsets.swap_remove(position);
+            }
+        });
+    }
 }
 
 impl Default for MetadataCache {
@@ -51,11 +68,10 @@ impl MetadataCache {
     /// A cache that starts with an image, all of which counts as applied.
     pub fn starting_with(image: MetadataImage) -> Self {
         let applied = watch::Sender::new(image.provenance.last_offset);
-        let image = Arc::new(image);
         Self {
-            received: watch::Sender::new(Arc::clone(&image)),
-            image: ArcSwap::new(image),
+            image: ArcSwap::from_pointee(image),
             applied,
+            unsettled: watch::Sender::default(),
             suspected_brokers: SuspectedBrokers::default(),
             recently_fenced: RecentlyFenced::default(),
         }
@@ -118,6 +134,26 @@ impl MetadataCache {
         }
     }
 
+    /// The applied offset, but before any election whose handover is in progress. The controller lets a broker shut down
+    /// once the others report such an offset.
+    pub(crate) fn settled_offset(&self) -> Offset {
+        let applied = self.applied_offset();
+        self.unsettled.borrow().iter().fold(applied, |settled, offset| settled.min(*offset))
+    }
+
+    pub(crate) async fn until_settled_past(&self, offset: Offset) {
+        self.applied_past(offset).await;
+        // It cannot fail while `self` has the sender.
+        drop(
+            self.unsettled.subscribe().wait_for(|offsets| offsets.iter().all(|after| *after > offset)).await,
+        );
+    }
+
+    pub(crate) fn unsettle_after(&self, after: Offset) -> Unsettled {
+        self.unsettled.send_modify(|offsets| offsets.push(after));
+        Unsettled { offsets: self.unsettled.clone(), after }
+    }
+
     /// Records that the stream from this epoch of `broker` broke. The broker may be dead, and then its
     /// leaderships will soon change.
     pub fn suspect(&self, broker: BrokerId, epoch: BrokerEpoch) {
@@ -147,16 +183,6 @@ impl MetadataCache {
     /// Brokers that were fenced while they served, within the last ten seconds, and have not come back.
     pub fn recently_fenced(&self) -> BTreeSet<BrokerId> {
         self.recently_fenced.in_image(&self.image())
-    }
-
-    /// Waits until the last image from the feed satisfies `condition`. The publishers may not have got that image yet.
-    pub(crate) async fn until_received(&self, condition: impl Fn(&MetadataImage) -> bool) {
-        // It cannot fail while `self` has the sender.
-        drop(self.received.subscribe().wait_for(|image| condition(image)).await);
-    }
-
-    pub(super) fn on_received(&self, image: Arc<MetadataImage>) {
-        self.received.send_replace(image);
     }
 
     /// Replaces the image; images come in order.
@@ -215,6 +241,18 @@ mod tests {
         let cache = MetadataCache::new();
         apply(&cache, &MetadataRecord::BrokerRegistered(registration(7)));
         cache
+    }
+
+    #[tokio::test]
+    async fn an_election_is_settled_when_all_its_handovers_have_ended() {
+        let cache = cache();
+        let [first, second] = [(); 2].map(|()| cache.unsettle_after(Offset(0)));
+        apply(&cache, &MetadataRecord::BrokerRegistered(registration(8)));
+        let mut settled = std::pin::pin!(cache.until_settled_past(Offset(0)));
+        drop(first);
+        assert_eq!((cache.settled_offset(), settled.as_mut().now_or_never()), (Offset(0), None));
+        drop(second);
+        assert_eq!((cache.settled_offset(), settled.now_or_never()), (Offset(1), Some(())));
     }
 
     #[tokio::test(start_paused = true)]

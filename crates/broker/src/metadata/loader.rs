@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join;
 use klamm_metadata::{MetadataImage, SnapshotWriter};
 use klamm_pb::controller::v1::RestoreRequest;
 use klamm_pb::metadata::v1 as pb;
 use klamm_rpc::stubs::metadata::v1::metadata_feed_client::MetadataFeedClient;
 use klamm_rpc::{Deadline, KnownQuorum, LogLimiter, NodeAddress, RpcError, TrafficClass};
 use klamm_types::{Backoff, Offset};
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Streaming;
 use tonic::transport::Channel;
@@ -39,8 +37,6 @@ const FOREIGN_INTERVAL: Duration = Duration::from_secs(30);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many records are replayed without a change of thread: some tens of microseconds of work.
 const INLINE_RECORDS_MAX: usize = 64;
-/// How far the feed is read ahead of the publishers, so that one that waits can see newer metadata.
-const STEPS_AHEAD_MAX: usize = 64;
 
 /// The metadata cannot be decoded or applied. The node must stop, or it would serve wrong metadata.
 #[derive(Debug, thiserror::Error)]
@@ -60,8 +56,6 @@ pub struct LoaderFault {
 pub struct MetadataLoader {
     client: ControllerClient,
     follower: Follower,
-    steps: mpsc::Receiver<Step>,
-    publishers: Vec<Box<dyn MetadataPublisher>>,
 }
 
 /// The state of following the feed.
@@ -71,7 +65,7 @@ struct Follower {
     quorum: KnownQuorum,
     cache: Arc<MetadataCache>,
     feed: Feed,
-    steps: mpsc::Sender<Step>,
+    publishers: Vec<Box<dyn MetadataPublisher>>,
     store: Option<Arc<ImageStore>>,
     /// Whether the quorum has lost the last entry that was applied here.
     needs_snapshot: bool,
@@ -98,16 +92,13 @@ impl MetadataLoader {
         let budget = LogLimiter::new(FOLLOWED_LOG_INTERVAL);
         let foreign = LogLimiter::new(FOREIGN_INTERVAL);
         let quorum = client.identity().quorum().clone();
-        let (sender, steps) = mpsc::channel(STEPS_AHEAD_MAX);
         Self {
             client,
-            steps,
-            publishers: Vec::new(),
             follower: Follower {
                 quorum,
                 cache,
                 feed,
-                steps: sender,
+                publishers: Vec::new(),
                 store: None,
                 needs_snapshot: false,
                 logged_address: None,
@@ -125,7 +116,7 @@ impl MetadataLoader {
     }
 
     pub(crate) fn add_publisher(&mut self, publisher: impl MetadataPublisher) {
-        self.publishers.push(Box::new(publisher));
+        self.follower.publishers.push(Box::new(publisher));
     }
 
     /// Makes the loader pass each image to `store`, and return the newest one to a quorum that has lost it.
@@ -137,29 +128,15 @@ impl MetadataLoader {
 
     /// Follows until `shutdown` completes.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), LoaderFault> {
-        let Self { client, follower, mut steps, mut publishers } = self;
-        let cache = Arc::clone(&follower.cache);
-        let store = follower.store.clone();
-        let publish = async {
-            while let Some(step) = steps.recv().await {
-                if let Some(store) = store.as_ref().filter(|_| step.delta.created_topics().count() > 0) {
-                    store.write_for_new_topic().await;
-                }
-                cache.publish(Arc::clone(&step.image));
-                for publisher in &mut publishers {
-                    publisher.publish(&step.delta, &step.image).await;
-                }
-                cache.on_applied(step.image.provenance.last_offset);
-            }
-        };
         tokio::select! {
             biased;
             () = shutdown => Ok(()),
-            (fault, ()) = join(Self::follow(client, follower), publish) => Err(fault),
+            fault = self.follow() => Err(fault),
         }
     }
 
-    async fn follow(client: ControllerClient, mut follower: Follower) -> LoaderFault {
+    async fn follow(self) -> LoaderFault {
+        let Self { client, mut follower } = self;
         let mut backoff = client.backoff();
         // Any controller serves the feed. A broker that is cut off from the active one must learn from
         // another that it is fenced, although that one sends the broker's heartbeats back to the active one.
@@ -338,7 +315,7 @@ impl Follower {
         Deadline::after(OPEN_TIMEOUT).run(feed.follow(request)).await
     }
 
-    /// Handles one event, and queues the step that it completes.
+    /// Handles one event, and calls the publishers if it completes a step.
     async fn take(mut self, event: pb::FollowEvent) -> (Self, Result<(), FeedError>) {
         let (feed, outcome) = replay(self.feed, event).await;
         self.feed = feed;
@@ -354,10 +331,15 @@ impl Follower {
         self.needs_snapshot = false;
         if let Some(store) = &self.store {
             store.on_step(&step);
+            if step.delta.created_topics().count() > 0 {
+                store.write_for_new_topic().await;
+            }
         }
-        self.cache.on_received(Arc::clone(&step.image));
-        // The receiver outlives this follower.
-        drop(self.steps.send(step).await);
+        self.cache.publish(Arc::clone(&step.image));
+        for publisher in &mut self.publishers {
+            publisher.publish(&step.delta, &step.image).await;
+        }
+        self.cache.on_applied(step.image.provenance.last_offset);
         (self, Ok(()))
     }
 }

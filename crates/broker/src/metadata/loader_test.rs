@@ -203,28 +203,3 @@ async fn metadata_that_is_not_understood_stops_the_loader_and_is_not_applied() {
     assert_eq!(running.cache.applied_offset(), fault.applied);
     assert!(running.cache.image().topics.topics().count() <= 1);
 }
-
-/// Waits in the first step until the second one is received.
-#[derive(Debug)]
-struct Waiting(Arc<MetadataCache>);
-
-impl MetadataPublisher for Waiting {
-    fn publish<'a>(&'a mut self, _: &'a Arc<MetadataDelta>, _: &'a Arc<MetadataImage>) -> BoxFuture<'a, ()> {
-        Box::pin(self.0.until_received(|image| image.topics.topics().count() == 2))
-    }
-}
-
-#[tokio::test]
-async fn a_publisher_that_waits_sees_later_steps() {
-    let controller = FakeController::start(Script::default()).await;
-    controller.update(|script| script.commit(&[topic(1)]));
-    let cache = Arc::new(MetadataCache::new());
-    let loader = MetadataLoader::new(client_of(&[&controller]), Arc::clone(&cache));
-    let applied = async {
-        cache.until_received(|image| image.topics.topics().count() == 1).await;
-        assert_eq!(cache.applied_offset(), Offset(-1));
-        controller.update(|script| script.commit(&[topic(2)]));
-        cache.wait_for(Offset(1), soon()).await.unwrap();
-    };
-    loader.with_publisher(Waiting(Arc::clone(&cache))).run(applied).await.unwrap();
-}

@@ -140,7 +140,9 @@ impl PartitionHandle {
         }
         let Ok(mut state) = self.enter() else { return true };
         state.successor_epoch = state.successor_epoch.max(epoch);
-        let end = state.unreplicated_end.min(self.log().log_end_offset());
+        // The previous leader may have acknowledged the records from before this epoch.
+        let end =
+            state.unreplicated_end.max(self.role.load().epoch_start_offset).min(self.log().log_end_offset());
         state.replica.leader_epoch() >= epoch
             || end <= self.log().high_watermark()
             || state.replica.follower(successor).is_none_or(|progress| progress.holds_all(end))

@@ -39,10 +39,6 @@ impl PartitionHandle {
         self.shared.disks.any(|own| std::ptr::eq(own, disk))
     }
 
-    pub(crate) fn is_disk_hung(&self) -> bool {
-        self.shared.disks.is_hung()
-    }
-
     /// Runs [`LogManager::switch`] to the directory on `disk`, under the partition's lock. Callers can give
     /// up waiting for that lock if a disk hangs, and it keeps files from changing after the partition was
     /// closed.

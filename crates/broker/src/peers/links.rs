@@ -63,6 +63,8 @@ struct Contacts {
     called: BTreeSet<BrokerId>,
     /// The pinged brokers that have acknowledged no record before it was replicated.
     without_hand_over: BTreeSet<BrokerId>,
+    /// Whether any has. Its producers follow the leadership to other brokers faster than pings can show.
+    has_seen_hand_over_need: bool,
 }
 
 impl PeerLinks {
@@ -73,7 +75,13 @@ impl PeerLinks {
 
     /// Whether `broker` may have acknowledged records before they were replicated.
     pub(crate) fn may_need_hand_over(&self, broker: BrokerId) -> bool {
-        !self.contacts.lock().without_hand_over.contains(&broker)
+        let contacts = self.contacts.lock();
+        contacts.has_seen_hand_over_need || !contacts.without_hand_over.contains(&broker)
+    }
+
+    /// Whether any pinged broker has ever reported such records.
+    pub(crate) fn has_seen_hand_over_need(&self) -> bool {
+        self.contacts.lock().has_seen_hand_over_need
     }
 
     /// A broker that is asked about is pinged from then on.
@@ -250,11 +258,9 @@ impl LinkTable {
         match outcome {
             PingOutcome::Responded { took, needs_hand_over } => {
                 link.on_response(took);
-                let without = &mut self.brokers.links.contacts.lock().without_hand_over;
-                match needs_hand_over {
-                    true => without.remove(&broker),
-                    false => without.insert(broker),
-                };
+                let mut contacts = self.brokers.links.contacts.lock();
+                contacts.has_seen_hand_over_need |= needs_hand_over;
+                contacts.without_hand_over.extend((!needs_hand_over).then_some(broker));
             }
             PingOutcome::Failed { target, error } => link.on_failure(sent, now, &target, error),
             PingOutcome::Unknown => {}

@@ -116,9 +116,8 @@ impl ReplicaManager {
             self.dirs.manager.allow_journal_rings();
         }
         let changes = delta.local_changes(self.config.node_id);
-        for deleted in &changes.deletes {
-            self.delete(deleted, delta, image);
-        }
+        let released = self.end_overtaken_holds(image, is_first);
+        self.delete_unless_held(&changes.deletes, delta, image);
         let mut config_of = self.log_configs(image);
         let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &mut config_of);
         self.revive_logs(changes.leaders.iter().chain(&changes.followers), &mut config_of);
@@ -135,6 +134,7 @@ impl ReplicaManager {
         self.expect_earlier_producers(image, changes.leaders.iter().chain(&changes.followers));
         touched.extend(self.touched_by_brokers(delta, image));
         touched.extend(delta.changed_pointers());
+        touched.extend(released);
         for key in touched {
             self.update_replica(key, image);
         }
@@ -171,7 +171,7 @@ impl ReplicaManager {
 
     /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks
     /// it. After a reassignment the deletion waits for the remaining replicas.
-    fn delete(&self, deleted: &DeletedReplica, delta: &MetadataDelta, image: &MetadataImage) {
+    pub(super) fn delete(&self, deleted: &DeletedReplica, delta: &MetadataDelta, image: &MetadataImage) {
         let key = (deleted.topic, deleted.partition);
         let hosted = self.hosted.write().remove(&key);
         let is_halted = matches!(&hosted, Some(Hosted::Online(partition)) if partition.role().is_halted);
@@ -327,7 +327,7 @@ impl ReplicaManager {
     }
 
     /// Passes the image's registration to a replica.
-    fn update_replica(&self, key: Key, image: &MetadataImage) {
+    pub(super) fn update_replica(&self, key: Key, image: &MetadataImage) {
         let (Ok(partition), Some(new)) = (self.partition(key.0, key.1), image.topics.partition(key.0, key.1))
         else {
             return;
@@ -347,12 +347,14 @@ impl ReplicaManager {
         {
             self.store_watch.needed.notify_one();
         }
-        partition.on_image(config, registration(new), broker_states(key, new, image));
+        if !self.is_held(key) {
+            partition.on_image(config, registration(new), broker_states(key, new, image));
+        }
     }
 }
 
 /// Runs `work` on a blocking thread. A panic is propagated to the caller.
-async fn in_background(work: impl FnOnce() + Send + 'static) {
+pub(super) async fn in_background(work: impl FnOnce() + Send + 'static) {
     if let Err(failure) = run_blocking(work).await {
         match failure.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),

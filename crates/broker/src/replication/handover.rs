@@ -1,66 +1,65 @@
 //! Keeps the records that a live leader has acknowledged with `acks=1` when its leadership moves.
 //!
-//! The leader and its successor both delay the metadata with the election until the successor has flushed these records.
-//! To the replication protocol that is only late metadata, so safety does not depend on it. Brokers without `acks=1`
+//! The leader and its successor both keep that partition in its old role until the successor has flushed these records.
+//! To the replication protocol that is only late metadata, so safety does not depend on it. Clusters without `acks=1`
 //! producers skip this.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::future::BoxFuture;
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicId};
+use klamm_types::{BrokerId, LeaderEpoch};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::blocking::run_blocking;
-use crate::metadata::{MetadataCache, MetadataPublisher};
+use crate::metadata::{MetadataPublisher, is_internal_topic};
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
-use crate::replica_manager::ReplicaManager;
+use crate::replica_manager::{Election, ReplicaManager};
 
-/// A follower of a broker with a slow disk is seconds behind. Later metadata waits too, unless it reports a failure.
+/// A follower of a broker with a slow disk is seconds behind. The partition takes no writes meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// A successor that has not called by then leads already, as 0.5.0 does, and fetches no more.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
-const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A partition that this broker leads, and for which another leader is elected.
-pub(crate) struct Outgoing {
-    pub(crate) partition: PartitionHandle,
-    pub(crate) successor: BrokerId,
-    pub(crate) epoch: LeaderEpoch,
-}
-
-/// Waits until the successors have all records that were acknowledged with `acks=1`, and acknowledges no more.
-pub(crate) async fn drain(mut left: Vec<Outgoing>) {
-    let draining = async {
-        while !left.is_empty() {
-            // A partition may be locked by a write that waits for its disk.
-            let check = move || {
-                left.retain(|one| !one.partition.hand_over(one.successor, one.epoch));
-                left
-            };
-            left = run_blocking(check).await.unwrap_or_default();
-            if !left.is_empty() {
-                sleep(CHECK_INTERVAL).await;
-            }
+/// Waits until `successor` has all records of at least one partition that were acknowledged with `acks=1`, and
+/// acknowledges no more. Returns the positions of those partitions; one without a replica is among them.
+pub(crate) async fn until_drained(
+    successor: BrokerId,
+    elected: Vec<(Option<PartitionHandle>, LeaderEpoch)>,
+) -> BTreeSet<u32> {
+    let elected = Arc::new(elected);
+    loop {
+        let elected = Arc::clone(&elected);
+        // A partition may be locked by a write that waits for its disk.
+        let check = move || {
+            let drained = elected.iter().zip(0..).filter(|((partition, epoch), _)| {
+                partition.as_ref().is_none_or(|partition| partition.hand_over(successor, *epoch))
+            });
+            let drained: BTreeSet<_> = drained.map(|(_, position)| position).collect();
+            (!drained.is_empty() || elected.is_empty()).then_some(drained)
+        };
+        if let Ok(Some(drained)) = run_blocking(check).await {
+            return drained;
         }
-    };
-    if timeout(TIMEOUT, draining).await.is_err() {
-        tracing::warn!("leadership moves before the new leader has fsynced all records with acks=1");
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Must get each image before the replicas do.
 #[derive(Debug)]
 pub(crate) struct Handovers {
-    pub(crate) replicas: Arc<ReplicaManager>,
-    pub(crate) peers: BrokerPeers,
-    pub(crate) metadata: Arc<MetadataCache>,
+    replicas: Arc<ReplicaManager>,
+    peers: BrokerPeers,
+    running: JoinSet<()>,
 }
 
 impl MetadataPublisher for Handovers {
@@ -69,102 +68,143 @@ impl MetadataPublisher for Handovers {
         delta: &'a Arc<MetadataDelta>,
         image: &'a Arc<MetadataImage>,
     ) -> BoxFuture<'a, ()> {
-        Box::pin(self.wait(delta, image))
+        while self.running.try_join_next().is_some() {}
+        for ((leader, successor), elections) in self.hold(delta, image) {
+            let replicas = Arc::clone(&self.replicas);
+            let handover = Handover { replicas, peers: self.peers.clone(), leader, successor, elections };
+            let unsettled = self.peers.metadata.unsettle_after(delta.base().provenance.last_offset);
+            self.running.spawn(async move {
+                handover.run().await;
+                drop(unsettled);
+            });
+        }
+        Box::pin(std::future::ready(()))
     }
 }
 
 impl Handovers {
-    async fn wait(&self, delta: &MetadataDelta, image: &MetadataImage) {
+    pub(crate) fn new(replicas: Arc<ReplicaManager>, peers: BrokerPeers) -> Self {
+        Self { replicas, peers, running: JoinSet::new() }
+    }
+
+    /// Returns the elections whose replicas are held, by leader and successor.
+    fn hold(
+        &self,
+        delta: &MetadataDelta,
+        image: &MetadataImage,
+    ) -> BTreeMap<(BrokerId, BrokerId), Vec<Election>> {
         let me = self.replicas.node_id();
-        let needs_hand_over = |id: &BrokerId| {
-            let has_records = match *id == me {
-                true => self.replicas.needs_hand_over(),
-                false => self.peers.links.may_need_hand_over(*id),
-            };
-            has_records && image.cluster.broker(*id).is_some_and(|broker| !broker.fenced)
+        let needs_hand_over = |id: BrokerId| {
+            let links = &self.peers.links;
+            let has_records = self.replicas.needs_hand_over()
+                || if id == me { links.has_seen_hand_over_need() } else { links.may_need_hand_over(id) };
+            has_records && image.cluster.broker(id).is_some_and(|broker| !broker.fenced)
+        };
+        let election = |(topic, index)| {
+            let new = image.topics.partition(topic, index)?;
+            let leader = delta.base().topics.partition(topic, index)?.leader?;
+            let successor = new.leader.filter(|id| *id != leader && [leader, *id].contains(&me))?;
+            let topic_name = image.topics.topic(topic)?.name.clone();
+            // Coordinators write with `acks=all`, and load their partitions as soon as the image is applied.
+            let is_needed = needs_hand_over(leader) && !is_internal_topic(topic_name.as_str());
+            is_needed.then_some(Election {
+                key: (topic, index),
+                topic_name,
+                leader,
+                successor,
+                epoch: new.leader_epoch,
+            })
         };
         let changes = delta.local_changes(me);
         let kept = changes.leaders.iter().chain(&changes.followers).map(|one| (one.topic, one.partition));
-        let mut outgoing: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let mut incoming: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let mut moved = Vec::new();
-        for (topic, index) in kept.chain(changes.deletes.iter().map(|one| (one.topic, one.partition))) {
-            let Some(new) = image.topics.partition(topic, index) else { continue };
-            let old = delta.base().topics.partition(topic, index).and_then(|old| old.leader);
-            match (old.filter(|id| old != new.leader && needs_hand_over(id)), new.leader) {
-                (Some(leader), Some(successor)) if leader == me => {
-                    let partition = self.replicas.partition(topic, index);
-                    outgoing.entry(successor).or_default().extend(partition.map(|partition| Outgoing {
-                        partition,
-                        successor,
-                        epoch: new.leader_epoch,
-                    }));
-                }
-                (Some(leader), Some(successor)) if successor == me => {
-                    incoming.entry(leader).or_default().push(pb::ElectedPartition {
-                        topic_id: Bytes::copy_from_slice(&topic.0),
-                        partition: index.0,
-                        leader_epoch: new.leader_epoch.0,
-                    });
-                }
-                _ => continue,
-            }
-            moved.push((topic, index));
+        let changed = kept.chain(changes.deletes.iter().map(|one| (one.topic, one.partition)));
+        let mut held: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for election in changed.filter_map(election).filter(|election| self.replicas.hold(election)) {
+            held.entry((election.leader, election.successor)).or_default().push(election);
         }
-        let drains = outgoing.into_iter().map(|(successor, left)| self.while_linked(successor, drain(left)));
-        let calls = incoming
-            .into_iter()
-            .map(|(leader, elected)| self.while_linked(leader, self.call(leader, elected)));
-        let has_failure = |newer: &MetadataImage| has_failure(image, newer, &moved);
-        tokio::select! {
-            biased;
-            _ = join(join_all(drains), join_all(calls)) => {}
-            () = self.metadata.until_received(has_failure) => {}
-            () = self.until_unfit_to_lead(image, &moved) => {}
-        }
+        held
     }
+}
 
-    /// A successor that cannot flush must apply its election, or the controller would ignore its report of that.
-    async fn until_unfit_to_lead(&self, image: &MetadataImage, moved: &[(TopicId, PartitionId)]) {
-        let is_unfit = |&(topic, index): &(TopicId, PartitionId)| {
-            leader(image, (topic, index)) == Some(self.replicas.node_id())
-                && self.replicas.partition(topic, index).is_ok_and(|replica| replica.is_disk_hung())
+/// The partitions that one step of the metadata moves between this broker and another.
+struct Handover {
+    replicas: Arc<ReplicaManager>,
+    peers: BrokerPeers,
+    leader: BrokerId,
+    successor: BrokerId,
+    /// Those that are still held.
+    elections: Vec<Election>,
+}
+
+impl Handover {
+    async fn run(mut self) {
+        let links = self.peers.links.clone();
+        let peer = if self.is_leader() { self.successor } else { self.leader };
+        let without_call = self.until_call_is_overdue();
+        let is_complete = tokio::select! {
+            biased;
+            released = timeout(TIMEOUT, self.release_drained()) => released.is_ok(),
+            () = links.died(peer) => false,
+            () = without_call => false,
         };
-        while !moved.iter().any(is_unfit) {
-            sleep(DISK_CHECK_INTERVAL).await;
+        if !is_complete && self.is_leader() {
+            tracing::warn!("leadership moves before the new leader has fsynced all records with acks=1");
+        }
+        self.replicas.release(self.elections).await;
+    }
+
+    fn is_leader(&self) -> bool {
+        self.leader == self.replicas.node_id()
+    }
+
+    /// Never completes on the successor, or once it has called.
+    fn until_call_is_overdue(&self) -> impl Future<Output = ()> + use<> {
+        let is_leader = self.is_leader();
+        let elected = self.elected();
+        async move {
+            sleep(CALL_TIMEOUT).await;
+            let mut replicas = elected.into_iter().filter_map(|(replica, epoch)| Some((replica?, epoch)));
+            if !is_leader || replicas.any(|(replica, epoch)| replica.has_hand_over_request(epoch)) {
+                std::future::pending::<()>().await;
+            }
         }
     }
 
-    /// No record can pass a dead link.
-    async fn while_linked<T>(&self, peer: BrokerId, work: impl Future<Output = T>) {
-        tokio::select! {
-            biased;
-            _ = work => {}
-            () = self.peers.links.died(peer) => {}
+    /// Releases each partition as soon as it is drained. After an error, the successor leads with the records that it
+    /// has.
+    async fn release_drained(&mut self) {
+        while !self.elections.is_empty() {
+            let drained = match self.is_leader() {
+                true => Some(until_drained(self.successor, self.elected()).await),
+                false => self.call().await,
+            };
+            let Some(drained) = drained.filter(|drained| !drained.is_empty()) else { return };
+            let mut positions = 0..;
+            let is_drained = |_: &mut Election| positions.next().is_some_and(|at| drained.contains(&at));
+            let released = self.elections.extract_if(.., is_drained).collect();
+            self.replicas.release(released).await;
         }
     }
 
-    /// After an error, the successor leads with the records that it has.
-    async fn call(
-        &self,
-        leader: BrokerId,
-        partitions: Vec<pb::ElectedPartition>,
-    ) -> Option<pb::HandOverResponse> {
+    fn elected(&self) -> Vec<(Option<PartitionHandle>, LeaderEpoch)> {
+        let replica = |one: &Election| (self.replicas.partition(one.key.0, one.key.1).ok(), one.epoch);
+        self.elections.iter().map(replica).collect()
+    }
+
+    async fn call(&self) -> Option<BTreeSet<u32>> {
         let BrokerPeers { identity, channels, .. } = &self.peers;
-        let channel = channels.channel(&self.peers.address(leader)?, TrafficClass::Control).ok()?;
-        let cluster_id = identity.cluster_id().to_owned();
-        let request = pb::HandOverRequest { cluster_id, from_broker: identity.node_id().0, partitions };
-        Deadline::after(TIMEOUT).run(ReplicationClient::new(channel).hand_over(request)).await.ok()
+        let channel = channels.channel(&self.peers.address(self.leader)?, TrafficClass::Control).ok()?;
+        let partitions = self.elections.iter().map(|one| pb::ElectedPartition {
+            topic_id: Bytes::copy_from_slice(&one.key.0.0),
+            partition: one.key.1.0,
+            leader_epoch: one.epoch.0,
+        });
+        let request = pb::HandOverRequest {
+            cluster_id: identity.cluster_id().to_owned(),
+            from_broker: identity.node_id().0,
+            partitions: partitions.collect(),
+        };
+        let response = Deadline::after(TIMEOUT).run(ReplicationClient::new(channel).hand_over(request)).await;
+        Some(response.ok()?.drained.into_iter().collect())
     }
-}
-
-/// Whether `newer` has fenced a broker, or has replaced the successor that `image` elects for a `moved` partition.
-fn has_failure(image: &MetadataImage, newer: &MetadataImage, moved: &[(TopicId, PartitionId)]) -> bool {
-    let is_fenced = |id| newer.cluster.broker(id).is_none_or(|broker| broker.fenced);
-    image.cluster.brokers().any(|broker| !broker.fenced && is_fenced(broker.id))
-        || moved.iter().any(|key| leader(image, *key) != leader(newer, *key))
-}
-
-fn leader(image: &MetadataImage, (topic, index): (TopicId, PartitionId)) -> Option<BrokerId> {
-    image.topics.partition(topic, index)?.leader
 }

@@ -41,7 +41,7 @@ use crate::blocking::run_blocking;
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::throttle::{self, Throttle};
-use crate::replication::handover::{Outgoing, drain};
+use crate::replication::handover::until_drained;
 use crate::replication::memory::PeerMemory;
 use crate::storage::disks::Disk;
 
@@ -290,13 +290,15 @@ impl Replication for ReplicaService {
     ) -> Result<Response<pb::HandOverResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         let successor = self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
-        let outgoing = request.partitions.iter().filter_map(|one| {
-            let topic = TopicId(one.topic_id.as_ref().try_into().ok()?);
-            let partition = self.shared.context.hosted.hosted(topic, PartitionId(one.partition))?;
-            Some(Outgoing { partition, successor, epoch: LeaderEpoch(one.leader_epoch) })
+        let elected = request.partitions.iter().map(|one| {
+            let epoch = LeaderEpoch(one.leader_epoch);
+            let topic = one.topic_id.as_ref().try_into().ok().map(TopicId);
+            let partition =
+                topic.and_then(|topic| self.shared.context.hosted.hosted(topic, PartitionId(one.partition)));
+            (partition.inspect(|partition| partition.note_hand_over_request(epoch)), epoch)
         });
-        drain(outgoing.collect()).await;
-        Ok(Response::new(pb::HandOverResponse {}))
+        let drained = until_drained(successor, elected.collect()).await;
+        Ok(Response::new(pb::HandOverResponse { drained: drained.into_iter().collect() }))
     }
 
     async fn cleaned_offsets(

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use klamm_broker::controller::client::ControllerApi;
 use klamm_broker::metadata::ClusterMetadata;
+pub use klamm_broker::metadata::is_internal_topic as is_internal;
 use klamm_config::ServerSettings;
 use klamm_metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
 use klamm_protocol::messages::DescribeTopicPartitionsRequest;
@@ -35,16 +36,8 @@ pub(crate) const TOPIC_OPERATIONS: i32 =
 /// idempotent write.
 pub(crate) const CLUSTER_OPERATIONS: i32 = 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 11 | 1 << 12;
 
-/// The topics in which the cluster stores its own state.
-const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-
 /// The name of the metadata log. It is not a topic, but requests refer to it as one.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
-
-/// Whether the cluster stores its own state in the topic.
-pub fn is_internal(topic: &str) -> bool {
-    INTERNAL_TOPICS.contains(&topic)
-}
 
 /// This broker, with its access to the metadata and the controller. Shared by all handlers.
 pub struct Cluster {

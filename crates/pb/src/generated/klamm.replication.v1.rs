@@ -483,8 +483,12 @@ pub struct ElectedPartition {
     #[prost(int32, tag = "3")]
     pub leader_epoch: i32,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HandOverResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandOverResponse {
+    /// The positions in the request of the partitions that the caller can lead now; at least one.
+    #[prost(uint32, repeated, tag = "1")]
+    pub drained: ::prost::alloc::vec::Vec<u32>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LogCondition {

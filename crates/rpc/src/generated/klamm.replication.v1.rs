@@ -669,7 +669,7 @@ pub mod replication_client {
             self.inner.unary(req, path, codec).await
         }
         /// Called by the elected successor of a live leader, before it leads. The leader stops acknowledging with `acks=1`,
-        /// and responds once the caller has fetched all that it has acknowledged.
+        /// and responds once the caller has flushed all that it has acknowledged in at least one partition.
         pub async fn hand_over(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -814,7 +814,7 @@ pub mod replication_server {
             tonic::Status,
         >;
         /// Called by the elected successor of a live leader, before it leads. The leader stops acknowledging with `acks=1`,
-        /// and responds once the caller has fetched all that it has acknowledged.
+        /// and responds once the caller has flushed all that it has acknowledged in at least one partition.
         async fn hand_over(
             &self,
             request: tonic::Request<::klamm_pb::replication::v1::HandOverRequest>,

@@ -147,7 +147,7 @@ impl<'a> SessionStreams<'a> {
         moved: impl Future<Output = ()>,
     ) -> Result<Option<HeartbeatOutcome>, StreamEnd> {
         let (clock, cache) = (self.options.clock, &self.options.cache);
-        let (applied, requested) = (cache.applied_offset(), *self.requested.borrow_and_update());
+        let (applied, requested) = (cache.settled_offset(), *self.requested.borrow_and_update());
         let due = self.session.due_at(applied, requested);
         let silent = self.session.silent_at();
         let until = |at: Option<Timestamp>| async move {
@@ -163,13 +163,13 @@ impl<'a> SessionStreams<'a> {
             () = until(silent) => Err(StreamEnd::Broken(RpcError::TimedOut)),
             () = until(due) => self.send(heartbeats).map(|()| None),
             // The next turn will then send a heartbeat earlier.
-            _ = cache.applied_past(applied) => Ok(None),
+            () = cache.until_settled_past(applied) => Ok(None),
             Ok(()) = self.requested.changed() => Ok(None),
         }
     }
 
     fn send(&mut self, heartbeats: &mpsc::Sender<pb::HeartbeatRequest>) -> Result<(), StreamEnd> {
-        let applied: Offset = self.options.cache.applied_offset();
+        let applied: Offset = self.options.cache.settled_offset();
         let requested = *self.requested.borrow();
         let now = self.options.clock.now();
         let Heartbeat { sequence, applied, requested } = self.session.heartbeat(now, applied, requested);
