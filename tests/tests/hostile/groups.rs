@@ -1,5 +1,7 @@
 //! Members of groups with impossible sizes, ids and offsets.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
 use bytes::Bytes;
 use klamm_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -108,6 +110,12 @@ async fn large_subscriptions(bed: &mut Bed) {
     bed.expect("empty group name", &[answer.error_code], ErrorCode::InvalidGroupId);
 }
 
+/// The coordinator compresses large records, so only such text exceeds its limit.
+fn incompressible(len: usize) -> String {
+    let digits = (0..len).map(|position| BuildHasherDefault::<DefaultHasher>::default().hash_one(position));
+    digits.map(|digit| char::from(b'0' + (digit % 64) as u8)).collect()
+}
+
 /// The leader assigns something to strangers, and then too much.
 async fn invalid_assignments(bed: &mut Bed) {
     for (case, len, expected) in [
@@ -123,7 +131,7 @@ async fn invalid_assignments(bed: &mut Bed) {
             .collect();
         assignments.push(SyncGroupRequestAssignment {
             member_id: joined.member_id.clone(),
-            assignment: vec![7; len].into(),
+            assignment: incompressible(len).into(),
         });
         let request = SyncGroupRequest {
             group_id: case.to_owned(),
@@ -134,7 +142,7 @@ async fn invalid_assignments(bed: &mut Bed) {
         };
         let answer = bed.answered(case, 2, &request).await;
         bed.expect(case, &[answer.error_code], expected);
-        let is_own = expected != ErrorCode::None || answer.assignment == vec![7; len];
+        let is_own = expected != ErrorCode::None || answer.assignment == incompressible(len).as_bytes();
         bed.expect_that(case, is_own, || format!("{:?}", answer.assignment));
     }
 }
@@ -185,7 +193,8 @@ async fn unknown_members(bed: &mut Bed) {
 
 async fn consumer_groups(bed: &mut Bed) {
     let joining = joining_consumer_group("new", "member");
-    let long = |number: usize| format!("{number:0>len$}", len = STRING_BYTES_MAX);
+    let text = incompressible(TOO_LARGE);
+    let long = |number: usize| format!("{:0>STRING_BYTES_MAX$}", &text[number * 2_000..][..2_000]);
     let regex = |text: &str| ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: None,
         subscribed_topic_regex: Some(text.to_owned()),
