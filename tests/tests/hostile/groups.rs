@@ -111,7 +111,7 @@ async fn large_subscriptions(bed: &mut Bed) {
 }
 
 /// The coordinator compresses large records, so only such text exceeds its limit.
-fn incompressible(len: usize) -> String {
+pub(crate) fn incompressible(len: usize) -> String {
     let digits = (0..len).map(|position| BuildHasherDefault::<DefaultHasher>::default().hash_one(position));
     digits.map(|digit| char::from(b'0' + (digit % 64) as u8)).collect()
 }
@@ -371,7 +371,10 @@ async fn invalid_commits(bed: &mut Bed) {
     bed.expect(case, &codes, ErrorCode::UnknownTopicOrPartition);
     bed.expect_that(case, codes.len() == 100_000, || format!("{} answers", codes.len()));
     let case = "commit for one partition 100,000 times";
-    let codes = commit(bed, case, "g", (0..100_000).map(|number| offset(0, number, "")).collect()).await;
+    let text = incompressible(TOO_LARGE);
+    let commits =
+        (0..100_000).zip((0..).step_by(20)).map(|(number, at)| offset(0, number, &text[at..at + 20]));
+    let codes = commit(bed, case, "g", commits.collect()).await;
     bed.expect(case, &codes, ErrorCode::UnknownServerError);
     let found = committed(bed, case, "g").await;
     bed.expect_that(case, found.0 == 3, || format!("{}", found.0));

@@ -5,6 +5,7 @@ use klamm_protocol::messages::streams_group_heartbeat_request::KeyValue;
 use klamm_tests::streams_requests::{heartbeat, join, subtopology};
 
 use crate::hostile::bed::Bed;
+use crate::hostile::groups::incompressible;
 
 /// The group coordinator must be running.
 pub(crate) async fn send_all(bed: &mut Bed) {
@@ -38,8 +39,10 @@ pub(crate) async fn send_all(bed: &mut Bed) {
 
     let case = "a topology that is larger than a record";
     let mut large = subtopology("0", ["t", "", "", "changelog"]);
-    large.state_changelog_topics[0].topic_configs =
-        vec![KeyValue { key: "k".into(), value: "v".repeat(30_000) }; 70];
+    let text = incompressible(70 * 30_000);
+    let config =
+        |number: usize| KeyValue { key: "k".into(), value: text[number * 30_000..][..30_000].into() };
+    large.state_changelog_topics[0].topic_configs = (0..70).map(config).collect();
     let answer = bed.answered(case, 1, &join("streams", "m", vec![large])).await;
     bed.expect(case, &[answer.error_code], ErrorCode::UnknownServerError);
     let answer = bed.answered(case, 1, &heartbeat("streams", "m", 1)).await;
