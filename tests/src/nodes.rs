@@ -1,6 +1,7 @@
 //! Starts and stops nodes: those of Klamm, alone or as a cluster, and those of Apache Kafka.
 
 pub mod cluster;
+mod dedicated;
 pub mod kafka;
 pub mod node_process;
 pub mod ports;

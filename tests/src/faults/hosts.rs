@@ -138,7 +138,7 @@ impl Hosts {
             let home = hosts.dir.path().join(format!("node{id}"));
             let properties = properties(id, controllers, brokers) + settings;
             hosts.add_host(id, &home, &properties, &binary()?).map_err(HarnessError::io("make a host"))?;
-            hosts.nodes.insert(id, NodeProcess::start(home.join("klamm"), id, &home, None)?);
+            hosts.nodes.insert(id, NodeProcess::start(home.join("klamm"), id, &home, None, false)?);
         }
         for id in brokers {
             let admin = Admin::new(Cluster::client_of(vec![hosts.endpoint(*id)]));

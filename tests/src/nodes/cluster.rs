@@ -14,6 +14,7 @@ use klamm_types::BrokerId;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
+use super::dedicated;
 use crate::disk::{self, Disk};
 pub use crate::error::HarnessError;
 use crate::network::Network;
@@ -39,6 +40,8 @@ pub struct ClusterSpec {
     pub has_network: bool,
     /// A known bug with which the nodes run, in builds with debug assertions (see `klamm_types::mutant`).
     pub mutant: Option<&'static str>,
+    /// Whether each node runs its controller as a separate process, with its own id.
+    pub has_dedicated_controllers: bool,
 }
 
 impl Default for ClusterSpec {
@@ -51,6 +54,7 @@ impl Default for ClusterSpec {
             data_disks: Vec::new(),
             has_network: false,
             mutant: None,
+            has_dedicated_controllers: dedicated::is_requested(),
         }
     }
 }
@@ -84,6 +88,13 @@ impl ClusterSpec {
         self
     }
 
+    /// Ignores `KLAMM_DEDICATED_CONTROLLERS`, for a test that depends on combined nodes or on the ids of the voters.
+    #[must_use]
+    pub fn combined(mut self) -> Self {
+        self.has_dedicated_controllers = false;
+        self
+    }
+
     /// With a known bug in all nodes.
     #[must_use]
     pub fn with_mutant(mut self, id: &'static str) -> Self {
@@ -109,7 +120,8 @@ impl ClusterSpec {
     #[must_use]
     pub fn with_network(mut self) -> Self {
         self.has_network = true;
-        self
+        // The proxies know one process for each node.
+        self.combined()
     }
 }
 
@@ -230,7 +242,8 @@ impl Cluster {
             }
             let config = home.join("server.properties");
             fs::write(&config, cluster.properties(spec, id)).map_err(HarnessError::io("write properties"))?;
-            let node = NodeProcess::start(program.clone(), id, &home, spec.mutant)?;
+            let node =
+                NodeProcess::start(program.clone(), id, &home, spec.mutant, spec.has_dedicated_controllers)?;
             if let Some(forwarded) = cluster.ports.get(&id).copied().and_then(Ports::forwarded) {
                 cluster.network.add_node(id, &node.watch_pid(), forwarded);
             }
@@ -256,7 +269,10 @@ impl Cluster {
             (self.home(id), format!("{text}\ncontroller.quorum.bootstrap.servers={}\n", founders.join(",")));
         fs::create_dir_all(&home).map_err(HarnessError::io("make a node's directory"))?;
         fs::write(home.join("server.properties"), text).map_err(HarnessError::io("write properties"))?;
-        self.nodes.insert(id, NodeProcess::start(binary()?, id, &home, spec.mutant)?);
+        self.nodes.insert(
+            id,
+            NodeProcess::start(binary()?, id, &home, spec.mutant, spec.has_dedicated_controllers)?,
+        );
         Ok(())
     }
 
@@ -358,8 +374,8 @@ impl Cluster {
     pub fn cut_power(&mut self, ids: &[u16]) -> Result<(), HarnessError> {
         let of = |id: &u16| self.disks.get(id).unwrap_or_else(|| panic!("node {id} has no disk"));
         let disks: Vec<&Disk> = ids.iter().map(of).collect();
-        let running = ids.iter().filter_map(|id| self.nodes.get(id).and_then(NodeProcess::pid));
-        disk::cut(disks.iter().copied(), running)?;
+        let running = ids.iter().filter_map(|id| self.nodes.get(id));
+        disk::cut(disks.iter().copied(), running.flat_map(NodeProcess::pids))?;
         for id in ids {
             if let Some(node) = self.nodes.get_mut(id) {
                 node.kill()?;
@@ -437,13 +453,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// The active controller according to any node, if it is one of the running nodes.
+    /// The node of the active controller according to any node, if it is one of the running nodes.
     pub async fn active_controller(&self) -> Result<u16, HarnessError> {
         let admin = self.admin();
         let nodes = &self.nodes;
         wait_for("an active controller", Duration::from_secs(30), async || {
             let quorum = admin.describe_quorum().await.map_err(|error| error.to_string())?;
-            let leader = quorum.leader.and_then(|id| u16::try_from(id.0).ok());
+            let leader =
+                quorum.leader.and_then(|id| u16::try_from(id.0).ok()).map(|id| id % dedicated::ID_OFFSET);
             match leader.filter(|id| nodes.get(id).is_some_and(NodeProcess::is_started)) {
                 Some(id) => Ok(id),
                 None => Err(format!("leader {:?}", quorum.leader)),

@@ -1,7 +1,7 @@
 //! One node as a process.
 
 use std::env;
-use std::fs::OpenOptions;
+use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -11,6 +11,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::dedicated;
 use crate::error::HarnessError;
 use crate::process::Process;
 
@@ -25,6 +26,9 @@ pub struct NodeProcess {
     home: PathBuf,
     mutant: Option<&'static str>,
     child: Option<Process>,
+    /// Whether the controller is a separate process. It is killed, paused and stopped with `child`, the broker.
+    is_split: bool,
+    controller: Option<Process>,
     /// The id of `child`, for the proxies of a network.
     pid: watch::Sender<Option<u32>>,
 }
@@ -35,18 +39,42 @@ impl NodeProcess {
         id: u16,
         home: &Path,
         mutant: Option<&'static str>,
+        is_split: bool,
     ) -> Result<Self, HarnessError> {
-        let mut node =
-            Self { program, id, home: home.to_owned(), mutant, child: None, pid: watch::Sender::new(None) };
+        let home = home.to_owned();
+        let pid = watch::Sender::new(None);
+        let mut node = Self { program, id, home, mutant, child: None, is_split, controller: None, pid };
         node.spawn()?;
         Ok(node)
     }
 
     fn spawn(&mut self) -> Result<(), HarnessError> {
+        let mut file = self.home.join("server.properties");
+        if self.is_split {
+            let combined = fs::read_to_string(&file).map_err(HarnessError::io("read properties"))?;
+            let (broker, controller) = dedicated::split(self.id, &combined);
+            file = self.write_properties("broker.properties", &broker)?;
+            if let Some(controller) = controller {
+                let file = self.write_properties("controller.properties", &controller)?;
+                self.controller = Some(self.spawn_server(&file)?);
+            }
+        }
+        self.child = Some(self.spawn_server(&file)?);
+        self.pid.send_replace(self.pid());
+        Ok(())
+    }
+
+    fn write_properties(&self, name: &str, text: &str) -> Result<PathBuf, HarnessError> {
+        let file = self.home.join(name);
+        fs::write(&file, text).map_err(HarnessError::io("write properties"))?;
+        Ok(file)
+    }
+
+    fn spawn_server(&self, file: &Path) -> Result<Process, HarnessError> {
         let log = OpenOptions::new().create(true).append(true).open(self.log_path());
         let log = log.map_err(HarnessError::io("open a node's log"))?;
         let mut command = Command::new(&self.program);
-        command.args(["server", "--config"]).arg(self.home.join("server.properties"));
+        command.args(["server", "--config"]).arg(file);
         // A developer's own settings are not the test's.
         for (name, _) in env::vars_os() {
             if name.to_string_lossy().starts_with("KAFKA_") {
@@ -57,18 +85,17 @@ impl NodeProcess {
             command.env("KLAMM_MUTANT", mutant);
         }
         command.env("CLUSTER_ID", CLUSTER_ID).current_dir(&self.home);
-        let settings = std::fs::read_to_string(self.home.join("server.properties")).unwrap_or_default();
+        let settings = fs::read_to_string(file).unwrap_or_default();
         if settings.lines().any(|line| line.starts_with("klamm.cluster.id=")) {
             command.env_remove("CLUSTER_ID");
         }
         let child = Process::spawn_node(command, log);
-        self.child = Some(child.map_err(HarnessError::io(format!("start {}", self.program.display())))?);
-        self.pid.send_replace(self.pid());
-        Ok(())
+        child.map_err(HarnessError::io(format!("start {}", self.program.display())))
     }
 
     fn take_child(&mut self) -> Option<Process> {
         self.pid.send_replace(None);
+        self.controller = None;
         self.child.take()
     }
 
@@ -122,6 +149,10 @@ impl NodeProcess {
         Ok(())
     }
 
+    pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
+        self.child.iter().chain(&self.controller).map(|process| process.id())
+    }
+
     /// Sends it a signal to end at once, without waiting for the end. [`kill`](Self::kill) must follow.
     pub fn send_kill(&self) -> Result<(), HarnessError> {
         self.signal(Signal::KILL)
@@ -147,6 +178,9 @@ impl NodeProcess {
                 None => return Ok(()),
             };
             if let Some(status) = ended {
+                if let Some(controller) = &mut self.controller {
+                    controller.stop_node().map_err(HarnessError::io("stop a controller"))?;
+                }
                 self.take_child();
                 if status.success() {
                     return Ok(());
@@ -165,8 +199,7 @@ impl NodeProcess {
     pub fn pause(&self) -> Result<(), HarnessError> {
         self.signal(Signal::STOP)?;
         // Its threads stop one after the other, and the last may still serve a request. The system reports the end of that.
-        let pid = self.pid().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        if let Some(pid) = pid {
+        for pid in self.pids().filter_map(|pid| Pid::from_raw(i32::try_from(pid).ok()?)) {
             let stopped = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
             waitid(WaitId::Pid(pid), stopped)
                 .map_err(|error| HarnessError::io("pause a node")(error.into()))?;
@@ -181,7 +214,11 @@ impl NodeProcess {
 
     fn signal(&self, signal: Signal) -> Result<(), HarnessError> {
         let result = match &self.child {
-            Some(child) => child.signal(signal),
+            Some(child) => {
+                // The controller stops last, so that the broker can hand over its leaderships.
+                let controller = self.controller.iter().filter(|_| signal != Signal::TERM);
+                controller.chain([child]).try_for_each(|process| process.signal(signal))
+            }
             None => Err(std::io::ErrorKind::NotFound.into()),
         };
         result.map_err(HarnessError::io(format!("send {signal:?} to node {}", self.id)))
@@ -189,7 +226,8 @@ impl NodeProcess {
 
     pub(crate) fn check_alive(&mut self) -> Result<(), HarnessError> {
         let Some(child) = &mut self.child else { return Ok(()) };
-        match child.try_wait().map_err(HarnessError::io("look at a node"))? {
+        let ended = self.controller.iter_mut().chain([child]).find_map(|one| one.try_wait().transpose());
+        match ended.transpose().map_err(HarnessError::io("look at a node"))? {
             None => Ok(()),
             Some(status) => {
                 self.take_child();
@@ -204,7 +242,7 @@ impl NodeProcess {
 
     /// The last lines of its log.
     pub fn log_end(&self, lines: usize) -> String {
-        let text = std::fs::read(self.log_path()).unwrap_or_default();
+        let text = fs::read(self.log_path()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let all: Vec<&str> = text.lines().collect();
         all.get(all.len().saturating_sub(lines)..).unwrap_or_default().join("\n")

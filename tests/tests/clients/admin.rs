@@ -61,7 +61,7 @@ async fn every_admin_function_of_every_client_works() {
         .with("offsets.topic.num.partitions", "2")
         .with("share.coordinator.state.topic.num.partitions", "2")
         .with("transaction.state.log.num.partitions", "2");
-    let cluster = Cluster::start(&one).await.unwrap();
+    let cluster = Cluster::start(&one.combined()).await.unwrap();
     for client in &drivers {
         prepare(&cluster, client).await;
     }

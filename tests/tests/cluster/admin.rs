@@ -16,7 +16,7 @@ async fn a_single_node_is_administered() {
         .with("offsets.topic.num.partitions", "1")
         .with("group.consumer.min.heartbeat.interval.ms", "200")
         .with("group.consumer.heartbeat.interval.ms", "200");
-    let cluster = Cluster::start(&spec).await.unwrap();
+    let cluster = Cluster::start(&spec.combined()).await.unwrap();
     steps!(&cluster;
         quotas::a_client_over_its_quota_is_not_read_for_the_throttle_time,
         features::a_feature_is_upgraded_only_when_that_is_confirmed,

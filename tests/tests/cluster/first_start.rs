@@ -17,7 +17,7 @@ async fn controllers_find_each_other_by_bootstrap_servers() {
     let spec = three()
         .with("controller.quorum.voters", "")
         .with("controller.quorum.bootstrap.servers", "{controllers}");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let mut cluster = Cluster::start(&spec.combined()).await.unwrap();
     survives_the_active_controller(&mut cluster, "unformatted").await;
     an_emptied_controller_comes_back(&mut cluster).await;
     a_damaged_controller_comes_back(&mut cluster, "quorum-state").await;

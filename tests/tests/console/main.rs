@@ -51,7 +51,7 @@ async fn one_node() -> Cluster {
         .with("offsets.topic.num.partitions", "1")
         .with("share.coordinator.state.topic.num.partitions", "1")
         .with("group.streams.initial.rebalance.delay.ms", "0");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let mut cluster = Cluster::start(&spec.combined()).await.unwrap();
     cluster.wait_ready().await.unwrap();
     cluster
 }

@@ -87,6 +87,7 @@ async fn our_tools_by_kafkas_names_print_what_kafkas_do() {
 /// minute, and an election that needs no change on Kafka would then move a leadership.
 fn spec() -> ClusterSpec {
     ClusterSpec::default()
+        .combined()
         .without_pings()
         .with("klamm.leader.rebalance.settle.ms", "3600000")
         .with("klamm.planner.enable", "false")

@@ -120,7 +120,7 @@ async fn wait_repaired(cluster: &Cluster, id: u16, segments: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_that_are_damaged_in_different_places_repair_each_other() {
-    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let mut cluster = Cluster::start(&three().combined()).await.unwrap();
     fill(&cluster, &[1, 2, 3]).await;
     let sound = [0, 3, 6, 9].map(|base| fs::read(segment(&cluster, 1, base)).unwrap());
 
@@ -197,7 +197,8 @@ async fn a_loss_without_a_sound_copy_is_reported_until_it_is_accepted() {
 /// The manual's remedies for a single node, which has no other replica or voter to copy from.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_is_repaired_by_hand() {
-    let mut cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
+    let mut cluster =
+        Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }.combined()).await.unwrap();
     fill(&cluster, &[1]).await;
     let backup = cluster.path().join("backup");
     let directory = cluster.home(1).join("data/orders-0");

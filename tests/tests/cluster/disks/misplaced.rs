@@ -33,7 +33,7 @@ impl Scene {
     async fn start(partitions: usize) -> Self {
         // The votes stay where they are: a restored controller is another matter.
         let spec = three().with("metadata.log.dir", "metadata");
-        let cluster = Cluster::start(&spec).await.unwrap();
+        let cluster = Cluster::start(&spec.combined()).await.unwrap();
         let admin = cluster.admin();
         let assignment = vec![[1, 2, 3].map(broker).to_vec(); partitions];
         let topic = NewTopic { assignment, ..NewTopic::named("orders") };

@@ -20,7 +20,7 @@ async fn a_stuck_controller_hands_over_and_then_exits() {
     let Some(()) = skip::unless("a_stuck_controller_hands_over_and_then_exits", disk::available()) else {
         return;
     };
-    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let mut cluster = Cluster::start(&three().combined()).await.unwrap();
     let stuck = cluster.active_controller().await.unwrap();
     let _stopped = stalls::stop_threads(cluster.node(stuck).pid().unwrap(), "klamm-control").unwrap();
     let end = cluster.node(stuck).ended(120 * SECOND).await.unwrap_err().to_string();

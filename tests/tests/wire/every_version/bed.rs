@@ -45,7 +45,7 @@ pub(crate) fn versions<R: ApiRequest>() -> impl Iterator<Item = i16> {
 
 impl Bed {
     pub(crate) async fn start() -> Self {
-        let one = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
+        let one = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.combined();
         let one = one.with("group.initial.rebalance.delay.ms", "0");
         let one = one.with("group.streams.initial.rebalance.delay.ms", "0");
         let one =
