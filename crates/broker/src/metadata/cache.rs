@@ -246,7 +246,8 @@ mod tests {
     #[tokio::test]
     async fn an_election_is_settled_when_all_its_handovers_have_ended() {
         let cache = cache();
-        let [first, second] = [(); 2].map(|()| cache.unsettle_after(Offset(0)));
+        let first = cache.unsettle_after(Offset(0));
+        let second = cache.unsettle_after(Offset(0));
         apply(&cache, &MetadataRecord::BrokerRegistered(registration(8)));
         let mut settled = std::pin::pin!(cache.until_settled_past(Offset(0)));
         drop(first);

@@ -146,8 +146,10 @@ impl<'a> SessionStreams<'a> {
         heartbeats: &mpsc::Sender<pb::HeartbeatRequest>,
         moved: impl Future<Output = ()>,
     ) -> Result<Option<HeartbeatOutcome>, StreamEnd> {
-        let (clock, cache) = (self.options.clock, &self.options.cache);
-        let (applied, requested) = (cache.settled_offset(), *self.requested.borrow_and_update());
+        let clock = self.options.clock;
+        let cache = &self.options.cache;
+        let applied = cache.settled_offset();
+        let requested = *self.requested.borrow_and_update();
         let due = self.session.due_at(applied, requested);
         let silent = self.session.silent_at();
         let until = |at: Option<Timestamp>| async move {
