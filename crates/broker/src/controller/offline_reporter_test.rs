@@ -16,7 +16,7 @@ use crate::controller::client::fake::{CLUSTER, Call, FakeController, PATIENCE, S
 use crate::{Broker, BrokerConfig, BrokerOptions, FetcherConfig};
 
 const ME: BrokerId = BrokerId(1);
-const TOPIC: TopicId = TopicId([7; 16]);
+pub(crate) const TOPIC: TopicId = TopicId([7; 16]);
 
 fn endpoint() -> Endpoint {
     Endpoint {
@@ -32,7 +32,11 @@ fn level(level: u16) -> MetadataRecord {
 }
 
 fn registered(epoch: i64) -> MetadataRecord {
-    MetadataRecord::BrokerRegistered(BrokerRegistration {
+    MetadataRecord::BrokerRegistered(registration(epoch))
+}
+
+pub(crate) fn registration(epoch: i64) -> BrokerRegistration {
+    BrokerRegistration {
         id: ME,
         epoch: BrokerEpoch(epoch),
         incarnation: IncarnationId([1; 16]),
@@ -44,7 +48,7 @@ fn registered(epoch: i64) -> MetadataRecord {
         shutting_down: false,
         cordoned: false,
         heard_in: None,
-    })
+    }
 }
 
 /// A controller whose metadata assigns partitions of one topic to the broker, registered under epoch 0.

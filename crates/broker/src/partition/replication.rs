@@ -2,13 +2,15 @@
 //! responses, and a follower's handling of fetch responses. `replication/` has the network code that calls
 //! these.
 
+use std::time::Duration;
+
 use klamm_log::{FetchIsolation, LogSlice, ReadError};
 use klamm_record::{BatchError, Batches};
 use klamm_replica::{
     CompactedLog, Event, FetchBounds, FetchError, FetchId, FetchResponse, FetchedRecords, FollowerFetch,
     FollowerFetchId, Input, IsrResponse, ProposalId, RemovalCheck,
 };
-use klamm_types::{EpochEntry, Offset};
+use klamm_types::{BrokerId, EpochEntry, Offset};
 
 use super::step_io::StepIo;
 use super::{FetchOutcome, PartitionHandle};
@@ -31,6 +33,14 @@ impl PartitionHandle {
     /// Records that a follower has flushed more since it sent this fetch.
     pub fn on_follower_flushed(&self, fetch: &FollowerFetch) {
         self.submit(Input::FollowerFlushed(*fetch));
+    }
+
+    /// Whether this replica leads, and `follower` has fetched or reported a flush that recently.
+    pub(crate) fn has_fetch_within(&self, follower: BrokerId, time: Duration) -> bool {
+        let fetched = self.enter().ok().and_then(|state| state.replica.follower(follower)?.fetched());
+        fetched.is_some_and(|fetched| {
+            i128::from(self.now().millis_since(fetched.at)) < time.as_millis().cast_signed()
+        })
     }
 
     /// Returns new bounds for a fetch whose response was held, without recording the fetch again.

@@ -23,11 +23,12 @@ use crate::metadata::{MetadataPublisher, is_internal_topic};
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
 use crate::replica_manager::{Election, ReplicaManager};
+use crate::supervision::essential;
 
 /// A follower of a broker with a slow disk is seconds behind. The partition takes no writes meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A successor that has not called by then leads already, as 0.5.0 does, and fetches no more.
-const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// A successor that has neither called nor fetched for this long leads already, as 0.5.0 does.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Waits until `successor` has all records of at least one partition that were acknowledged with `acks=1`, and
@@ -73,10 +74,10 @@ impl MetadataPublisher for Handovers {
             let replicas = Arc::clone(&self.replicas);
             let handover = Handover { replicas, peers: self.peers.clone(), leader, successor, elections };
             let unsettled = self.peers.metadata.unsettle_after(delta.base().provenance.last_offset);
-            self.running.spawn(async move {
+            self.running.spawn(essential("a handover", async move {
                 handover.run().await;
                 drop(unsettled);
-            });
+            }));
         }
         Box::pin(std::future::ready(()))
     }
@@ -140,12 +141,12 @@ impl Handover {
     async fn run(mut self) {
         let links = self.peers.links.clone();
         let peer = if self.is_leader() { self.successor } else { self.leader };
-        let without_call = self.until_call_is_overdue();
+        let silent = self.until_successor_is_silent();
         let is_complete = tokio::select! {
             biased;
             released = timeout(TIMEOUT, self.release_drained()) => released.is_ok(),
             () = links.died(peer) => false,
-            () = without_call => false,
+            () = silent => false,
         };
         if !is_complete && self.is_leader() {
             tracing::warn!("leadership moves before the new leader has fsynced all records with acks=1");
@@ -158,14 +159,26 @@ impl Handover {
     }
 
     /// Never completes on the successor, or once it has called.
-    fn until_call_is_overdue(&self) -> impl Future<Output = ()> + use<> {
+    fn until_successor_is_silent(&self) -> impl Future<Output = ()> + use<> {
         let is_leader = self.is_leader();
+        let successor = self.successor;
         let elected = self.elected();
+        let is_heard = Arc::new(move || {
+            let mut replicas =
+                elected.iter().filter_map(|(replica, epoch)| Some((replica.as_ref()?, *epoch)));
+            !is_leader
+                || replicas.any(|(replica, epoch)| {
+                    replica.has_hand_over_request(epoch) || replica.has_fetch_within(successor, SILENCE_MAX)
+                })
+        });
         async move {
-            sleep(CALL_TIMEOUT).await;
-            let mut replicas = elected.into_iter().filter_map(|(replica, epoch)| Some((replica?, epoch)));
-            if !is_leader || replicas.any(|(replica, epoch)| replica.has_hand_over_request(epoch)) {
-                std::future::pending::<()>().await;
+            sleep(SILENCE_MAX).await;
+            loop {
+                let is_heard = Arc::clone(&is_heard);
+                if !run_blocking(move || is_heard()).await.unwrap_or(false) {
+                    return;
+                }
+                sleep(SILENCE_MAX / 10).await;
             }
         }
     }
@@ -208,3 +221,7 @@ impl Handover {
         Some(response.ok()?.drained.into_iter().collect())
     }
 }
+
+#[cfg(test)]
+#[path = "handover_test.rs"]
+mod tests;

@@ -1,0 +1,126 @@
+//! A complete broker leads, and a reassignment removes its replica. The test plays the controller and the successor.
+
+use klamm_log::fs::MemoryFs;
+use klamm_metadata::{
+    BrokerRegistration, HISTORY_LEVEL, MetadataRecord, PartitionChanged, PartitionRegistration,
+};
+use klamm_record::{BatchBuilder, Compression, NewRecord};
+use klamm_replica::{Acks, FollowerFetch};
+use klamm_types::{BrokerEpoch, Offset, PartitionId};
+use tokio::time::Instant;
+
+use super::*;
+use crate::controller::client::fake::{FakeController, PATIENCE};
+use crate::controller::offline_reporter::tests::{TOPIC, controller, registration, start};
+use crate::partition::{AppendOptions, AppendOrigin};
+use crate::{Broker, Clock};
+
+const LEADER: BrokerId = BrokerId(1);
+const SUCCESSOR: BrokerId = BrokerId(2);
+const PARTITION: PartitionId = PartitionId(0);
+
+struct Moved {
+    _controller: FakeController,
+    broker: Broker,
+    replica: PartitionHandle,
+    began: Instant,
+}
+
+impl Moved {
+    /// The leader has one record with `acks=1` that the successor lacks.
+    async fn new() -> Self {
+        let controller = controller(HISTORY_LEVEL, 0).await;
+        // A broker that shuts down is not pinged, so its link never counts as dead.
+        let successor = BrokerRegistration {
+            id: SUCCESSOR,
+            epoch: BrokerEpoch(2),
+            endpoints: Vec::new(),
+            shutting_down: true,
+            ..registration(0)
+        };
+        let old = PartitionRegistration::new(vec![LEADER, SUCCESSOR], vec![LEADER, SUCCESSOR]);
+        let created = MetadataRecord::PartitionCreated {
+            topic: TOPIC,
+            partition: PARTITION,
+            registration: old.clone(),
+        };
+        controller.update(|script| script.commit(&[MetadataRecord::BrokerRegistered(successor), created]));
+        let broker = start(&controller, &MemoryFs::new()).await;
+        let replica = until(async || {
+            let replica = broker.replicas().partition(TOPIC, PARTITION).ok()?;
+            append(&replica).await.then_some(replica)
+        })
+        .await;
+        let mut new = PartitionRegistration::new(vec![SUCCESSOR], vec![SUCCESSOR]);
+        new.leader_epoch = old.leader_epoch.next().unwrap();
+        new.partition_epoch = old.partition_epoch.next().unwrap();
+        let change =
+            MetadataRecord::PartitionChanged(PartitionChanged::between(TOPIC, PARTITION, &old, &new));
+        let began = Instant::now();
+        controller.update(|script| script.commit(&[change]));
+        Self { _controller: controller, broker, replica, began }
+    }
+
+    /// Returns whether the replica still serves the successor.
+    fn fetch(&self, offset: Offset) -> bool {
+        let fetch = FollowerFetch {
+            broker: SUCCESSOR,
+            broker_epoch: BrokerEpoch(2),
+            leader_epoch: LeaderEpoch(0),
+            offset,
+            flushed_offset: offset,
+            last_epoch: LeaderEpoch(if offset == Offset(0) { -1 } else { 0 }),
+            log_start_offset: Offset(0),
+            flushed_start_offset: Offset(0),
+            high_watermark: Offset(0),
+            lacks_until: Offset(0),
+        };
+        self.replica.on_follower_fetch(&fetch).is_ok()
+    }
+
+    async fn until_removed(&self) -> Duration {
+        until(async || self.broker.replicas().partitions().is_empty().then_some(())).await;
+        self.began.elapsed()
+    }
+}
+
+async fn append(replica: &PartitionHandle) -> bool {
+    let mut batch = BatchBuilder::new(Compression::NONE);
+    batch.append(&NewRecord::new(Clock::start().wall(), None, Some(b"a"))).unwrap();
+    let options = AppendOptions {
+        acks: Acks::Leader,
+        timeout: SILENCE_MAX,
+        leader_epoch: None,
+        origin: AppendOrigin::Client,
+        first_sequence: None,
+    };
+    replica.append(batch.build().unwrap().into(), &options).done().await.is_ok()
+}
+
+async fn until<T>(condition: impl AsyncFn() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = condition().await {
+            return found;
+        }
+        assert!(began.elapsed() < PATIENCE);
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_replica_serves_a_successor_that_has_not_learned_of_its_election() {
+    let moved = Moved::new().await;
+    while moved.began.elapsed() < 2 * SILENCE_MAX {
+        assert!(moved.fetch(Offset(0)));
+        sleep(CHECK_INTERVAL).await;
+    }
+    assert!(!append(&moved.replica).await);
+    assert!(moved.fetch(moved.replica.log().log_end_offset()));
+    assert!(moved.until_removed().await < TIMEOUT);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_successor_that_neither_calls_nor_fetches_is_not_awaited() {
+    assert!((SILENCE_MAX..TIMEOUT).contains(&Moved::new().await.until_removed().await));
+}
