@@ -24,6 +24,15 @@ pub(crate) fn withdraw(goal: Goal) -> MetadataRecord {
     MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: goal.key(), value: None }
 }
 
+/// Whether `goal` asks for a replication factor that all partitions of its topic have.
+pub(crate) fn is_reached_factor(image: &MetadataImage, goal: Goal) -> bool {
+    let Goal::Replicas(topic, count) = goal else { return false };
+    image.topics.topic(image.stored_id(topic)).is_none_or(|topic| {
+        let mut partitions = topic.partitions();
+        partitions.all(|(_, known)| !known.is_reassigning() && known.replicas.len() == usize::from(count))
+    })
+}
+
 /// Returns the flags of a partition whose replicas an operator has chosen. The planner moves such a *pinned*
 /// partition only if it must.
 pub(crate) fn pinned(image: &MetadataImage) -> PlannerFlags {

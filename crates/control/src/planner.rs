@@ -29,7 +29,7 @@ use self::layout::{Layout, Progress, Slots};
 use self::loads::Loads;
 use self::situation::{Presence, Situation, move_rate};
 use crate::decision::draft::Draft;
-use crate::goals::{store, withdraw};
+use crate::goals::{is_reached_factor, store, withdraw};
 use crate::partitions::reassignment::cancelled;
 use crate::{ControlResult, ENTRY_RECORDS_MAX, ReplicationControl, Voters};
 
@@ -72,7 +72,7 @@ impl Planner {
     /// Takes a broker's report. Returns how many bytes a second the broker may copy for moves; 0 for any number.
     pub fn on_load(&mut self, control: ReplicationControl<'_>, report: &LoadReport, now: Timestamp) -> u64 {
         self.loads.on_report(control.image, report, now);
-        move_rate(control)
+        move_rate(control, report.broker)
     }
 
     /// Whether `broker` has reported the sizes of all partitions that it leads.
@@ -176,11 +176,7 @@ fn end_goals(
         let is_fulfilled = match goal {
             Goal::AutomaticByDefault => false,
             Goal::Balance { .. } => progress == Progress::Balanced,
-            Goal::Replicas(topic, count) => image.topics.topic(image.stored_id(topic)).is_none_or(|topic| {
-                let mut partitions = topic.partitions();
-                partitions
-                    .all(|(_, known)| !known.is_reassigning() && known.replicas.len() == usize::from(count))
-            }),
+            Goal::Replicas(..) => is_reached_factor(image, goal),
             Goal::Node(id, NodeGoal::Drain) => is_empty(id) && image.cluster.broker(id).is_none(),
             Goal::Node(id, _) if voters.all.contains(&id) => {
                 // A dead voter weakens the quorum, so its removal does not wait until its replicas have

@@ -14,6 +14,7 @@ use klamm_metadata::{Goal, MetadataRecord, NodeGoal, PartitionRegistration, Plan
 use klamm_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::decision::draft::Draft;
+use crate::goals::{is_reached_factor, withdraw};
 use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, Located, is_unfenced};
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
@@ -76,6 +77,9 @@ impl ReplicationControl<'_> {
         allow_replication_factor_change: bool,
     ) -> ControlResult<Vec<Result<(), ReassignmentError>>> {
         let mut draft = Draft::new(self.image);
+        // The planner ends such a goal only in its next step, in which it would undo these reassignments.
+        let reached = self.image.goals().filter(|goal| is_reached_factor(self.image, *goal));
+        reached.for_each(|goal| draft.push(withdraw(goal)));
         let outcomes = wanted
             .iter()
             .map(|reassignment| self.reassign(&mut draft, reassignment, allow_replication_factor_change));
@@ -155,7 +159,7 @@ fn end_drains(draft: &mut Draft, brokers: &[BrokerId]) {
         let goal = Goal::Node(broker, NodeGoal::Drain);
         if draft.image().topics.load(broker).replicas == 0 && draft.image().goals().any(|known| known == goal)
         {
-            draft.push(crate::goals::withdraw(goal));
+            draft.push(withdraw(goal));
         }
     }
 }

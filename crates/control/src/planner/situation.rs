@@ -15,10 +15,10 @@ const SETTLE_MS: &str = "klamm.planner.settle.ms";
 const REBUILD_AFTER_MS: &str = "klamm.planner.rebuild.after.ms";
 const MOVE_RATE: &str = "klamm.planner.move.bytes.per.second";
 
-/// The rate at which each broker may copy old records for moves.
-pub(super) fn move_rate(control: ReplicationControl<'_>) -> u64 {
-    let of_cluster = control.image.configs.value(&ConfigResource::BrokerDefault, MOVE_RATE);
-    of_cluster.and_then(|text| text.trim().parse().ok()).unwrap_or(control.config.move_bytes_per_second)
+/// The rate at which `broker` may copy old records for moves.
+pub(super) fn move_rate(control: ReplicationControl<'_>, broker: BrokerId) -> u64 {
+    let dynamic = control.image.configs.of_broker(broker, MOVE_RATE);
+    dynamic.and_then(|text| text.parse().ok()).unwrap_or(control.config.move_bytes_per_second)
 }
 
 /// Whether each registered broker is active, and since when. A new controller counts from its first step, so

@@ -1,6 +1,6 @@
 //! One situation at a time. Many are bugs of Cruise Control (CC), Redpanda (RP) and Kafka.
 
-use klamm_control::planner::{Obstacle, Planner, Wait};
+use klamm_control::planner::{LoadReport, Obstacle, Planner, Wait};
 use klamm_control::{ConfigError, NewTopic, Reassignment, Voters};
 use klamm_metadata::{ConfigResource, Goal, METADATA_VERSION, MetadataRecord, MoveReason, NodeGoal};
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
@@ -249,6 +249,16 @@ fn the_factor_rises_over_racks_and_falls_to_replicas_in_sync() {
 }
 
 #[test]
+fn a_factor_that_is_reached_does_not_undo_a_reassignment() {
+    let mut world = World::new(12, &["", ""]);
+    let topic = world.topic("t", 1, 2);
+    world.goal(Goal::Replicas(topic, 2));
+    assert!(reassign(&mut world, 0, &[1]));
+    world.settle();
+    assert_eq!((world.counts(), world.open_goals()), (vec![1, 0], vec![]));
+}
+
+#[test]
 fn the_factor_of_a_renamed_topic_is_set_by_its_public_id() {
     let mut world = World::new(12, &["", ""]);
     let topic = world.topic("t", 1, 1);
@@ -294,4 +304,25 @@ fn a_full_disk_is_relieved_and_unequal_sizes_are_exchanged() {
     let first: u64 =
         on_first(&uneven).iter().map(|partition| uneven.sizes[&(topic, PartitionId(*partition))]).sum();
     assert_eq!((first / GIB, uneven.counts()), (32, vec![4, 4]));
+}
+
+#[test]
+fn a_brokers_own_move_rate_overrides_the_clusters() {
+    let mut world = World::new(12, &["", ""]);
+    let key = "klamm.planner.move.bytes.per.second";
+    world.set(ConfigResource::BrokerDefault, key, Some("100")).unwrap();
+    world.set(ConfigResource::Broker(BrokerId(2)), key, Some("7")).unwrap();
+    let rate = |id| {
+        let report = LoadReport {
+            broker: BrokerId(id),
+            capacity_bytes: GIB,
+            free_bytes: GIB,
+            is_complete: true,
+            sizes: Vec::new(),
+            window_ms: 1_000,
+            copied_bytes: 0,
+        };
+        Planner::default().on_load(world.control(), &report, world.now)
+    };
+    assert_eq!([1, 2].map(rate), [100, 7]);
 }
