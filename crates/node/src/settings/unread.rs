@@ -7,6 +7,7 @@ use crate::settings::node_config::NodeConfig;
 /// The beginnings of the names that only a controller reads.
 const OF_CONTROLLERS: &[&str] = &[
     "auto.leader.rebalance.enable",
+    "broker.session.timeout.ms",
     "controller.quorum.auto.join.enable",
     "controller.quorum.election.timeout.ms",
     "delete.topic.enable",
@@ -15,12 +16,13 @@ const OF_CONTROLLERS: &[&str] = &[
     "klamm.planner.",
 ];
 
-/// The same for a broker. A controller does read the defaults of topics and groups, and the limits per address: it
-/// validates changes against them.
+/// The same for a broker. A controller validates changes against the limits of groups and of connections, and
+/// admits nodes by `authorizer.class.name` and `super.users`.
 const OF_BROKERS: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "auto.create.topics.enable",
     "broker.rack",
+    "compression.",
     "connections.max.",
     "controlled.shutdown.enable",
     "cordoned.log.dirs",
@@ -44,10 +46,13 @@ const OF_BROKERS: &[&str] = &[
     "log.cleaner.enable",
     "log.cleaner.io.",
     "log.cleaner.threads",
-    "log.retention.check.interval.ms",
+    "log.retention.",
+    "log.roll.",
+    "log.segment.",
     "max.connection.creation.rate",
     "max.incremental.fetch.",
     "max.request.partition.size.limit",
+    "message.max.bytes",
     "num.recovery.",
     "num.replica.",
     "offset.metadata.",
@@ -60,7 +65,7 @@ const OF_BROKERS: &[&str] = &[
     "remote.log.manager.",
     "replica.",
     "share.coordinator.",
-    "super.users",
+    "socket.request.",
     "telemetry.",
     "transaction.",
     "transactional.",
@@ -106,15 +111,18 @@ mod tests {
                 "delete.topic.enable=false",
                 "replica.lag.time.max.ms=9000",
                 "min.insync.replicas=2",
+                "super.users=User:node",
+                "broker.session.timeout.ms=30000",
+                "log.retention.hours=720",
             ];
             let overrides = node.into_iter().chain(common).map(str::to_owned).collect();
             let checked = CheckedSettings::read(&Sources { overrides, ..Sources::default() }).unwrap();
             checked.loaded.unknown.into_iter().map(|(_, notice)| notice.name).collect::<Vec<_>>()
         };
         let broker = ["node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:9092"];
-        assert_eq!(unread(broker), ["delete.topic.enable"]);
+        assert_eq!(unread(broker), ["broker.session.timeout.ms", "delete.topic.enable"]);
         let controller = ["node.id=1", "process.roles=controller", "listeners=CONTROLLER://127.0.0.1:9093"];
-        assert_eq!(unread(controller), ["replica.lag.time.max.ms"]);
+        assert_eq!(unread(controller), ["log.retention.hours", "replica.lag.time.max.ms"]);
         let listeners = "listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093";
         assert_eq!(unread(["node.id=1", "process.roles=broker,controller", listeners]), [""; 0]);
     }
