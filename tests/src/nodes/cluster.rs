@@ -294,6 +294,15 @@ impl Cluster {
         self.path().join(format!("node{id}"))
     }
 
+    /// The properties file for commands that work on the disk of a node's controller.
+    ///
+    /// # Panics
+    /// If there is no such node.
+    pub fn controller_config(&self, id: u16) -> Result<PathBuf, HarnessError> {
+        let (file, controller) = self.nodes[&id].properties_files()?;
+        Ok(controller.unwrap_or(file))
+    }
+
     fn properties(&self, spec: &ClusterSpec, id: u16) -> String {
         let voters: Vec<_> =
             self.ports.iter().map(|(id, ports)| format!("{id}@127.0.0.1:{}", ports.voter())).collect();

@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 pub(crate) const ID_OFFSET: u16 = 100;
 
 /// Only a broker may have settings with these prefixes.
-const BROKER_ONLY: [&str; 7] = [
+const BROKER_ONLY: [&str; 6] = [
     "advertised.listeners",
     "inter.broker.listener.name",
-    "klamm.audit.",
     "klamm.console.",
-    "klamm.registry.",
-    "klamm.remote.",
+    "klamm.registry.client.",
+    "klamm.registry.listener",
     "metadata.log.dir",
 ];
 
@@ -40,7 +39,7 @@ pub(crate) fn split(id: u16, combined: &str) -> (String, Option<String>) {
 fn controller(id: u16, combined: &Settings) -> Settings {
     let first_dir = get(combined, "log.dirs").split(',').next().unwrap_or_default();
     let metadata_dir = combined.get("metadata.log.dir").map_or(first_dir, String::as_str);
-    let mut own = vec![
+    let own = [
         ("node.id", (id + ID_OFFSET).to_string()),
         ("process.roles", "controller".to_owned()),
         ("listeners", listeners(combined, true)),
@@ -48,9 +47,6 @@ fn controller(id: u16, combined: &Settings) -> Settings {
         // The broker ignores this directory, and faults of its disk reach it.
         ("log.dirs", format!("{metadata_dir}/metadata")),
     ];
-    if combined.contains_key("klamm.remote.url") {
-        own.push(("remote.log.storage.system.enable", "true".to_owned()));
-    }
     let mut settings = combined.clone();
     settings.retain(|name, _| !BROKER_ONLY.iter().any(|prefix| name.starts_with(prefix)));
     settings.extend(own.into_iter().map(|(name, value)| (name.to_owned(), value)));

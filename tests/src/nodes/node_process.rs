@@ -49,19 +49,23 @@ impl NodeProcess {
     }
 
     fn spawn(&mut self) -> Result<(), HarnessError> {
-        let mut file = self.home.join("server.properties");
-        if self.is_split {
-            let combined = fs::read_to_string(&file).map_err(HarnessError::io("read properties"))?;
-            let (broker, controller) = dedicated::split(self.id, &combined);
-            file = self.write_properties("broker.properties", &broker)?;
-            if let Some(controller) = controller {
-                let file = self.write_properties("controller.properties", &controller)?;
-                self.controller = Some(self.spawn_server(&file)?);
-            }
-        }
+        let (file, controller) = self.properties_files()?;
+        self.controller = controller.map(|file| self.spawn_server(&file)).transpose()?;
         self.child = Some(self.spawn_server(&file)?);
         self.pid.send_replace(self.pid());
         Ok(())
+    }
+
+    /// The file of the node, and that of its dedicated controller. They follow changes of `server.properties`.
+    pub(crate) fn properties_files(&self) -> Result<(PathBuf, Option<PathBuf>), HarnessError> {
+        let file = self.home.join("server.properties");
+        if !self.is_split {
+            return Ok((file, None));
+        }
+        let combined = fs::read_to_string(&file).map_err(HarnessError::io("read properties"))?;
+        let (broker, controller) = dedicated::split(self.id, &combined);
+        let controller = controller.map(|text| self.write_properties("controller.properties", &text));
+        Ok((self.write_properties("broker.properties", &broker)?, controller.transpose()?))
     }
 
     fn write_properties(&self, name: &str, text: &str) -> Result<PathBuf, HarnessError> {

@@ -16,7 +16,7 @@ use crate::tier::{PATIENCE, nodes};
 /// Returns stopped nodes with other ports, whose settings name `store`, and which have no directories.
 async fn staging(count: u16, store: &TestStore) -> Cluster {
     let other = TestStore::directory().unwrap();
-    let mut staging = Cluster::start(&nodes(count, &other)).await.unwrap();
+    let mut staging = Cluster::start(&nodes(count, &other).combined()).await.unwrap();
     wipe(&mut staging);
     for id in staging.ids() {
         let file = staging.home(id).join("server.properties");
@@ -43,7 +43,7 @@ pub(crate) async fn assert_refuses_to_start(copy: &mut Cluster) {
 }
 
 fn quorum(cluster: &Cluster, id: u16, verb: &str) {
-    let config = cluster.home(id).join("server.properties").display().to_string();
+    let config = cluster.controller_config(id).unwrap().display().to_string();
     let (code, text) = klamm(&["quorum", verb, "--config", &config]);
     assert_eq!(code, Some(0), "{text}");
 }
@@ -62,7 +62,7 @@ async fn until_nothing_to_claim(cluster: &Cluster) {
 #[tokio::test]
 async fn nodes_may_move_one_at_a_time_but_a_copy_of_all_deletes_nothing_until_it_is_claimed() {
     let store = TestStore::directory().unwrap();
-    let mut original = Cluster::start(&nodes(2, &store)).await.unwrap();
+    let mut original = Cluster::start(&nodes(2, &store).combined()).await.unwrap();
     let topic = Topic::create(&original, &store, "events", &TRIMMED).await;
     topic.produce(0..3).await;
     until_uploaded(&original, topic.at(), 3).await;
@@ -105,7 +105,7 @@ async fn nodes_may_move_one_at_a_time_but_a_copy_of_all_deletes_nothing_until_it
 #[tokio::test]
 async fn a_single_node_waits_for_its_mount_and_its_copy_is_a_cluster_of_its_own() {
     let store = TestStore::directory().unwrap();
-    let mut original = Cluster::start(&nodes(1, &store)).await.unwrap();
+    let mut original = Cluster::start(&nodes(1, &store).combined()).await.unwrap();
     create(&original, "plain", "").await;
     let [mounted, away] = [BUCKET, "away"].map(|name| store.file(name));
     let image = original.home(1).join("data").join(ImageFile::NAME);

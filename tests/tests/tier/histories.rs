@@ -49,7 +49,7 @@ async fn start_copy(original: &Cluster, store: &TestStore, spec: &ClusterSpec) -
     let mut copy = Cluster::start(spec).await.unwrap();
     copy.node(1).kill().unwrap();
     fs::remove_dir_all(copy.home(1).join("data")).unwrap();
-    let config = copy.home(1).join("server.properties").display().to_string();
+    let config = copy.controller_config(1).unwrap().display().to_string();
     let image = original.home(1).join("data").join(ImageFile::NAME);
     let is_newest = async || {
         let stored = ImageFile::from_bytes(&fs::read(&image).unwrap().into()).unwrap().image;

@@ -89,7 +89,7 @@ async fn until_all_is_uploaded(cluster: &Cluster, partitions: &[TopicPartition])
 /// Runs the command with the settings of node 1. Returns its exit code and output.
 pub(crate) fn restore(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(binary().unwrap());
-    command.env_clear().arg("restore").arg("--config").arg(cluster.home(1).join("server.properties"));
+    command.env_clear().arg("restore").arg("--config").arg(cluster.controller_config(1).unwrap());
     let output = command.args(arguments).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
@@ -170,7 +170,7 @@ fn secured(store: &TestStore) -> ClusterSpec {
 #[tokio::test]
 async fn a_cluster_comes_back_from_s3_after_all_its_disks_are_wiped() {
     let Some(store) = TestStore::minio("a_cluster_comes_back_from_s3").unwrap() else { return };
-    let mut cluster = Cluster::start(&secured(&store).combined()).await.unwrap();
+    let mut cluster = Cluster::start(&secured(&store)).await.unwrap();
     let admin = cluster.admin();
     SecurityAdmin::new(&admin).set_password("alice", &Secret::new("password")).await.unwrap();
     SecurityAdmin::new(&admin).create_acls(&[acl()]).await.unwrap();
@@ -237,7 +237,7 @@ async fn a_cluster_comes_back_from_s3_after_all_its_disks_are_wiped() {
 #[tokio::test]
 async fn a_replaced_cluster_that_still_runs_deletes_nothing_that_the_new_one_needs() {
     let store = TestStore::directory().unwrap();
-    let mut old = Cluster::start(&nodes(2, &store).combined()).await.unwrap();
+    let mut old = Cluster::start(&nodes(2, &store)).await.unwrap();
     let orders = create(&old, "orders", TIERED).await;
     let expiring = create(&old, "expiring", TIERED).await;
     for at in [&orders, &expiring] {
@@ -308,7 +308,7 @@ pub(crate) async fn until_logged(cluster: &mut Cluster, text: &str) {
 #[tokio::test]
 async fn damage_in_the_store_is_named_before_anything_changes() {
     let store = TestStore::directory().unwrap();
-    let mut cluster = Cluster::start(&nodes(1, &store).combined()).await.unwrap();
+    let mut cluster = Cluster::start(&nodes(1, &store)).await.unwrap();
     let sound = create(&cluster, "sound", TIERED).await;
     let damaged = create(&cluster, "damaged", TIERED).await;
     for at in [&sound, &damaged] {
@@ -374,7 +374,7 @@ async fn schemas_come_back_share_groups_start_over_and_a_restored_cluster_can_be
         .with("share.coordinator.state.topic.num.partitions", "1")
         .with("share.coordinator.state.topic.replication.factor", "1")
         .with("share.coordinator.state.topic.min.isr", "1");
-    let mut cluster = Cluster::start(&spec.combined()).await.unwrap();
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     let file = store.file("job.avsc");
     std::fs::write(&file, r#"{"type":"record","name":"Job","fields":[{"name":"urgency","type":"int"}]}"#)
         .unwrap();
@@ -407,7 +407,7 @@ async fn schemas_come_back_share_groups_start_over_and_a_restored_cluster_can_be
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_is_wiped_under_load_has_all_records_up_to_the_stated_end() {
     let store = TestStore::directory().unwrap();
-    let mut cluster = Cluster::start(&nodes(3, &store).combined()).await.unwrap();
+    let mut cluster = Cluster::start(&nodes(3, &store)).await.unwrap();
     let at =
         create(&cluster, "loaded", &format!("{TIERED} internal.segment.bytes=4096 local.retention.ms=1"))
             .await;
