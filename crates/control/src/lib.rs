@@ -68,6 +68,7 @@ pub use partitions::recovery::{LogReports, LostLog, LostLogs, Recovered};
 pub use partitions::replication_control::ReplicationControl;
 pub use partitions::settings::{
     DEFAULT_WRITE_CACHING, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, WRITE_CACHING,
+    write_caching_feature,
 };
 pub use partitions::store_access::StoreReport;
 pub use producer_id_control::{PRODUCER_ID_BLOCK, ProducerIdBlock, ProducerIdControl, ProducerIdError};

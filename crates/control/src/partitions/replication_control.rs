@@ -169,7 +169,7 @@ impl<'a> ReplicationControl<'a> {
         let is_lossy = match loss {
             Loss::Nothing => false,
             Loss::Tail => {
-                write_caching(self.image, self.config, &located.topic.name)
+                write_caching(self.image, self.config, &located.topic.name, broker)
                     && old.isr.iter().chain(&old.elr).any(|other| *other != broker)
             }
             Loss::Anything => true,

@@ -1,7 +1,7 @@
 //! The topic settings that decisions depend on.
 
-use klamm_metadata::{ConfigResource, MetadataImage, UncleanDefault};
-use klamm_types::TopicName;
+use klamm_metadata::{ConfigResource, FeatureRange, MetadataImage, UncleanDefault};
+use klamm_types::{BrokerId, TopicName};
 
 use crate::{ControlConfig, goals};
 
@@ -48,8 +48,21 @@ pub(crate) fn unclean_election_enabled(
     }
 }
 
-pub(crate) fn write_caching(image: &MetadataImage, config: &ControlConfig, topic: &TopicName) -> bool {
+/// The entry among a broker's features that says that its file enables write caching. It cannot be finalized.
+pub fn write_caching_feature() -> FeatureRange {
+    FeatureRange { name: DEFAULT_WRITE_CACHING.to_owned(), level_min: 0, level_max: 0 }
+}
+
+/// Whether the registered process of `broker` may acknowledge records of `topic` before it has flushed them. Brokers
+/// before 0.6.0 do not say what their file has, so the controller's file counts too.
+pub(crate) fn write_caching(
+    image: &MetadataImage,
+    config: &ControlConfig,
+    topic: &TopicName,
+    broker: BrokerId,
+) -> bool {
     let own = image.configs.value(&ConfigResource::Topic(topic.clone()), WRITE_CACHING);
-    let value = own.or_else(|| image.configs.value(&ConfigResource::BrokerDefault, DEFAULT_WRITE_CACHING));
-    value.map_or(config.write_caching, |text| text.trim().eq_ignore_ascii_case("true"))
+    let in_file = image.cluster.broker(broker).is_some_and(|it| it.feature(DEFAULT_WRITE_CACHING).is_some());
+    let value = own.or_else(|| image.configs.of_broker(broker, DEFAULT_WRITE_CACHING));
+    value.map_or(in_file || config.write_caching, |text| text.trim().eq_ignore_ascii_case("true"))
 }

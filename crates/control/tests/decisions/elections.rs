@@ -78,6 +78,25 @@ fn a_crash_ends_the_eligibility_for_topics_that_are_acknowledged_from_the_page_c
 }
 
 #[test]
+fn a_crash_ends_the_eligibility_of_a_broker_that_alone_has_cached_its_writes() {
+    for is_in_file in [true, false] {
+        let mut cluster = Cluster::new(3);
+        if is_in_file {
+            cluster.config.features.push(write_caching_feature());
+            cluster.start(2);
+            // The file may change before the next start.
+            cluster.config.features.pop();
+        } else {
+            cluster.set_config(ConfigResource::Broker(b(2)), DEFAULT_WRITE_CACHING, "true").unwrap();
+        }
+        cluster.topic("t", 3, &[&[1, 2, 3]]);
+        cluster.restart(3, RecoveryVerdict::CrashedDurable);
+        cluster.restart(2, RecoveryVerdict::CrashedDurable);
+        assert_eq!(state(&cluster.partition("t", 0)), (Some(1), vec![1], vec![3], vec![2]), "{is_in_file}");
+    }
+}
+
+#[test]
 fn a_lossy_last_leader_is_not_elected_again() {
     let mut cluster = Cluster::new(2);
     cluster.topic("t", 1, &[&[1, 2]]);

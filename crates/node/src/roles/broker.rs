@@ -10,9 +10,10 @@ use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
 use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::{BrokerConfig, Isolation};
 use klamm_broker_coordinators::Coordinators;
+use klamm_control::{ControlConfig, write_caching_feature};
 use klamm_kafka_api::{ClientMetrics, ListenerSecurity, SchemaValidation, SocketServer};
 use klamm_log::fs::LogFs;
-use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
+use klamm_metadata::{Endpoint, FeatureRange, IncarnationId, SecurityProtocol};
 use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
 use klamm_security::audit::AuditLog;
 use klamm_security::sasl::SaslMechanism;
@@ -121,8 +122,7 @@ impl BrokerRole {
             inter_broker_listener: config.listeners.inter_broker.clone(),
             endpoints: endpoints(config, &reserved),
             rack: config.rack.clone(),
-            features: [derived.control.features.clone(), vec![klamm_metadata::FeatureRange::own_release()]]
-                .concat(),
+            features: features(&derived.control),
             incarnation: IncarnationId(*uuid::Uuid::new_v4().as_bytes()),
             silence_timeout_ms: derived.control.silence_timeout_ms,
             fetchers: derived.fetcher.clone(),
@@ -348,6 +348,14 @@ fn add_alarm_sources(
     let source = overload.clone();
     broker.add_alarm_source(move || source.alarm());
     overload
+}
+
+/// The features with which the broker registers.
+fn features(config: &ControlConfig) -> Vec<FeatureRange> {
+    let mut features = config.features.clone();
+    features.push(FeatureRange::own_release());
+    features.extend(config.write_caching.then(write_caching_feature));
+    features
 }
 
 fn endpoints(config: &NodeConfig, reserved: &ReservedSockets<'_>) -> Vec<Endpoint> {
