@@ -32,6 +32,7 @@ pub mod mirror;
 mod nodes;
 pub mod replicas;
 pub mod requests;
+pub mod scripts;
 pub mod skip;
 pub mod stores;
 pub mod tools;

@@ -13,6 +13,7 @@ mod first_start;
 mod ipv6;
 mod networks;
 mod planner;
+mod reference;
 mod replication;
 mod secured;
 mod views;

@@ -5,6 +5,7 @@
 
 mod campaigns;
 mod results;
+mod work;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,8 +15,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 
-use self::campaigns::{CAMPAIGNS, Campaign, LongTests, Part, Work};
+use self::campaigns::{CAMPAIGNS, Campaign, Part};
 use self::results::{Outcome, Results};
+use self::work::{LongTests, Work};
 use crate::command::{self, cargo, stdout_of};
 use crate::system_tests;
 use crate::verdict::count_passed;

@@ -1,5 +1,7 @@
 //! The table of long campaigns.
 
+use super::work::{LongTests, Work, tests, with_nodes};
+
 /// The last release, from which the rolling upgrade starts.
 const RELEASED_COMMIT: &str = "89652d0";
 /// It has the first Helm chart, an older journal format, and no ACLs for networks.
@@ -12,38 +14,6 @@ pub(super) struct Campaign {
     /// How long it takes on two cores, without compiling.
     pub(super) minutes: u64,
     pub(super) work: Work,
-}
-
-pub(super) enum Work {
-    Tests(LongTests),
-    /// Tests that get the release with this commit in `KLAMM_OLD_BIN`.
-    Upgrade(&'static str, LongTests),
-    /// The arguments of `klamm-sim`.
-    Simulation(&'static [&'static str]),
-    /// The arguments of another command of this program.
-    Xtask(&'static [&'static str]),
-}
-
-/// Tests that are marked `#[ignore]`.
-pub(super) struct LongTests {
-    pub(super) package: &'static str,
-    /// The test binaries; for the system tests, the areas.
-    pub(super) programs: &'static [&'static str],
-    /// Parts of their names; all of the programs if empty.
-    pub(super) names: &'static [&'static str],
-}
-
-const fn tests(
-    package: &'static str,
-    programs: &'static [&'static str],
-    names: &'static [&'static str],
-) -> Work {
-    Work::Tests(LongTests { package, programs, names })
-}
-
-/// Tests that start nodes.
-const fn with_nodes(programs: &'static [&'static str], names: &'static [&'static str]) -> Work {
-    tests("klamm-tests", programs, names)
 }
 
 /// In the order in which they run: those that guard against lost records come first.
@@ -254,6 +224,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         what: "applications move from Kafka 4.4, 3.9 and 2.8 with the mirror, while leaders and a copier are killed",
         minutes: 8,
         work: with_nodes(&["mirror"], &["applications_move_from_kafka"]),
+    },
+    Campaign {
+        name: "reference",
+        what: "twelve brokers in three racks, with all features, go through the manual's procedures; five seeds",
+        minutes: 30,
+        work: with_nodes(&["cluster"], &["the_reference_deployment"]),
     },
     Campaign {
         name: "there-and-back",
