@@ -15,6 +15,7 @@ mod defaults_alarm;
 mod message_limits;
 mod ports;
 mod progress;
+mod release;
 mod start;
 
 use std::collections::BTreeMap;
@@ -300,10 +301,7 @@ impl Broker {
     /// # Errors
     /// The first [`ShutdownError`]; everything is stopped nevertheless.
     pub async fn shut_down(&self, deadline: Deadline) -> Result<(), ShutdownError> {
-        // A leadership that is still on its way here must not move on before its records have arrived.
-        let settled = self.metadata.until_settled_past(self.metadata.applied_offset().plus(-1));
-        let _ = tokio::time::timeout_at(deadline.instant(), settled).await;
-        let released = self.lifecycle.shut_down(deadline).await;
+        let released = self.release_leaderships(deadline).await;
         if let Err(error) = &released {
             tracing::warn!(
                 %error,

@@ -1,13 +1,15 @@
 //! A whole cluster that is stopped at once shuts down in order.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use klamm_client::ProducerOptions;
+use klamm_client::{Acks, ProducerOptions};
 use klamm_tests::cluster::{Cluster, NodeRoles, wait_for};
 use klamm_tests::setup;
-use klamm_tests::workload::{Writers, assert_nothing_lost, read_all};
+use klamm_tests::workload::{Fate, Writers, assert_nothing_lost, number_of, read_all};
 use klamm_types::TopicPartition;
 
+use crate::cluster::disks::directories::until_written;
 use crate::cluster::{SECOND, create, three};
 
 #[tokio::test]
@@ -21,6 +23,44 @@ async fn all_brokers_are_released_and_return_with_their_records() {
     let writers = Writers::start(&cluster.client(), &ProducerOptions::default(), &partitions, pause);
     wait_for_records(&cluster, &partitions).await;
 
+    stop_and_start(&mut cluster).await;
+    assert_nothing_lost(&cluster.client(), &writers.stop().await).await;
+    for id in cluster.ids() {
+        // After a crash, the controller compares the logs of the replicas.
+        let log = cluster.node(id).log_end(1_000);
+        assert!(!log.contains("longest log") && !log.contains("after a crash"), "{log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_with_acks_1_survive_although_their_next_leader_stops_too() {
+    let mut cluster = Cluster::start(&three().without_pings()).await.unwrap();
+    let partitions = create(&cluster.admin(), "orders", 12).await;
+    let options = ProducerOptions { acks: Acks::Leader, ..ProducerOptions::default() };
+    let pause = Duration::from_millis(2);
+    let writers = Writers::with_values_of(1_000, &cluster.client(), &options, &partitions, pause);
+    until_written(&cluster.client(), &partitions, 200).await;
+
+    stop_and_start(&mut cluster).await;
+    let ledger = writers.stop().await;
+    // A retry without idempotence can repeat or reorder records, so only their presence is checked.
+    let is_complete = async || {
+        let logs = read_all(&cluster.client(), partitions.iter().cloned()).await;
+        for (at, log) in logs.map_err(|error| error.to_string())? {
+            let stored: BTreeSet<_> = log.iter().map(number_of).collect();
+            let is_missing = |(number, fate): &(u64, &Fate)| {
+                matches!(fate, Fate::Acknowledged { .. }) && !stored.contains(number)
+            };
+            if let Some((number, _)) = (0..).zip(&ledger[&at]).find(is_missing) {
+                return Err(format!("{at} lacks number {number}"));
+            }
+        }
+        Ok(())
+    };
+    wait_for("all acknowledged records are committed", 60 * SECOND, is_complete).await.unwrap();
+}
+
+async fn stop_and_start(cluster: &mut Cluster) {
     for id in cluster.ids() {
         cluster.node(id).send_terminate().unwrap();
     }
@@ -34,12 +74,6 @@ async fn all_brokers_are_released_and_return_with_their_records() {
     }
     cluster.wait_ready().await.unwrap();
     setup::until_in_sync(&cluster.admin(), "orders").await;
-    assert_nothing_lost(&cluster.client(), &writers.stop().await).await;
-    for id in cluster.ids() {
-        // After a crash, the controller compares the logs of the replicas.
-        let log = cluster.node(id).log_end(1_000);
-        assert!(!log.contains("longest log") && !log.contains("after a crash"), "{log}");
-    }
 }
 
 async fn wait_for_records(cluster: &Cluster, partitions: &[TopicPartition]) {

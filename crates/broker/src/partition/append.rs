@@ -140,12 +140,23 @@ impl PartitionHandle {
         }
         let Ok(mut state) = self.enter() else { return true };
         state.successor_epoch = state.successor_epoch.max(epoch);
+        state.replica.leader_epoch() >= epoch || !self.lacks_acknowledged(&state, successor)
+    }
+
+    /// Whether this replica leads, and an election could lose records that were acknowledged with `acks=1`.
+    pub(crate) fn awaits_followers(&self) -> bool {
+        !self.shared.disks.current().hangs_in_writes()
+            && self.enter().is_ok_and(|state| {
+                self.role.load().in_sync_replicas.iter().any(|id| self.lacks_acknowledged(&state, *id))
+            })
+    }
+
+    fn lacks_acknowledged(&self, state: &State, follower: BrokerId) -> bool {
         // The previous leader may have acknowledged the records from before this epoch.
         let end =
             state.unreplicated_end.max(self.role.load().epoch_start_offset).min(self.log().log_end_offset());
-        state.replica.leader_epoch() >= epoch
-            || end <= self.log().high_watermark()
-            || state.replica.follower(successor).is_none_or(|progress| progress.holds_all(end))
+        end > self.log().high_watermark()
+            && state.replica.follower(follower).is_some_and(|progress| !progress.holds_all(end))
     }
 
     fn try_append(&self, records: Bytes, options: &AppendOptions) -> Outcome {

@@ -26,6 +26,7 @@ struct Shared {
     /// See [`SessionLease::renewed_at`].
     renewed_at: AtomicI64,
     is_in_doubt: AtomicBool,
+    is_retired: AtomicBool,
     /// The last answers of the other brokers; `None` unless leaders may serve when their followers confirm
     /// them.
     confirmations: ArcSwapOption<BTreeMap<BrokerId, PeerEpochs>>,
@@ -56,6 +57,7 @@ impl SessionLease {
             interrupted_at: Mutex::new(Timestamp(i64::MIN)),
             renewed_at: AtomicI64::new(i64::MIN),
             is_in_doubt: AtomicBool::new(false),
+            is_retired: AtomicBool::new(false),
             confirmations: ArcSwapOption::empty(),
         }))
     }
@@ -129,7 +131,12 @@ impl SessionLease {
     /// Whether this broker may soon give up its leaderships. `acks=1` then waits like `acks=all`, so that the new leaders
     /// have all acknowledged records.
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.0.is_in_doubt.load(Ordering::Relaxed)
+        self.0.is_in_doubt.load(Ordering::Relaxed) || self.0.is_retired.load(Ordering::Relaxed)
+    }
+
+    /// Puts the lease in doubt for good, because the broker shuts down. Returns false if it was retired already.
+    pub(crate) fn retire(&self) -> bool {
+        !self.0.is_retired.swap(true, Ordering::Relaxed)
     }
 
     pub(crate) fn set_in_doubt(&self, value: bool) {

@@ -271,7 +271,7 @@ impl BrokerRole {
     /// logs with a clean-shutdown marker.
     pub(crate) async fn shut_down(mut self, deadline: Deadline) {
         // The broker's own shutdown returns and logs the same error.
-        let _ = self.broker.lifecycle().shut_down(deadline).await;
+        let _ = self.broker.release_leaderships(deadline).await;
         if self.broker.lifecycle().state().phase == BrokerPhase::Released {
             tracing::info!("partition leadership moved to other brokers");
         }
