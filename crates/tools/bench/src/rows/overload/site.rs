@@ -106,14 +106,13 @@ impl<'a> Environment<'a> {
             set("klamm.open.listeners", "allow");
         }
         if case == Case::LongLink {
-            let listeners = |host| {
-                format!(
-                    "{OPEN},NODES://{host}:{FAR_BROKER_PORTS}{{node}},CONTROLLER://{host}:{FAR_CONTROLLER_PORTS}{{node}}"
-                )
-            };
-            let voters = IDS.map(|id| format!("{id}@{}:{FAR_CONTROLLER_PORTS}{id}", DelayLine::FAR));
-            set("listeners", &listeners(DelayLine::NEAR));
-            set("advertised.listeners", &listeners(DelayLine::FAR));
+            let host = DelayLine::FAR;
+            let listeners = format!(
+                "{OPEN},NODES://{host}:{FAR_BROKER_PORTS}{{node}},CONTROLLER://{host}:{FAR_CONTROLLER_PORTS}{{node}}"
+            );
+            let voters = IDS.map(|id| format!("{id}@{host}:{FAR_CONTROLLER_PORTS}{id}"));
+            set("listeners", &listeners);
+            set("advertised.listeners", &listeners);
             set("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,NODES:PLAINTEXT");
             set("controller.quorum.voters", &voters.join(","));
             set("inter.broker.listener.name", "NODES");
