@@ -18,6 +18,7 @@ use crate::settings::derived::DerivedSettings;
 use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::memory::fit_defaults;
 use crate::settings::node_config::{InitialControllers, NodeConfig};
+use crate::settings::origin::Origin;
 use crate::settings::sources::{LoadedSettings, Sources};
 use crate::settings::{tier, unread};
 use crate::storage::was_open_by_default;
@@ -45,7 +46,10 @@ impl CheckedSettings {
         InitialControllers::apply_stored(&mut config)?;
         tier::check(&loaded, config.roles)?;
         for notice in unread::of_missing_role(&config, loaded.notices.iter().map(|(_, notice)| notice)) {
-            loaded.unknown.push((loaded.origin(&notice.name), notice));
+            match loaded.origin(&notice.name) {
+                Origin::Default => {}
+                origin => loaded.unknown.push((origin, notice)),
+            }
         }
         let derived = DerivedSettings::new(&loaded)?;
         let levels = Levels::read(&config.log_level)

@@ -7,7 +7,6 @@ use crate::settings::node_config::NodeConfig;
 /// The beginnings of the names that only a controller reads.
 const OF_CONTROLLERS: &[&str] = &[
     "auto.leader.rebalance.enable",
-    "broker.session.timeout.ms",
     "controller.quorum.auto.join.enable",
     "controller.quorum.election.timeout.ms",
     "delete.topic.enable",
@@ -114,13 +113,14 @@ mod tests {
                 "super.users=User:node",
                 "broker.session.timeout.ms=30000",
                 "log.retention.hours=720",
+                "klamm.memory.bytes=268435456",
             ];
             let overrides = node.into_iter().chain(common).map(str::to_owned).collect();
             let checked = CheckedSettings::read(&Sources { overrides, ..Sources::default() }).unwrap();
             checked.loaded.unknown.into_iter().map(|(_, notice)| notice.name).collect::<Vec<_>>()
         };
         let broker = ["node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:9092"];
-        assert_eq!(unread(broker), ["broker.session.timeout.ms", "delete.topic.enable"]);
+        assert_eq!(unread(broker), ["delete.topic.enable"]);
         let controller = ["node.id=1", "process.roles=controller", "listeners=CONTROLLER://127.0.0.1:9093"];
         assert_eq!(unread(controller), ["log.retention.hours", "replica.lag.time.max.ms"]);
         let listeners = "listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093";
