@@ -10,8 +10,9 @@ use super::Broker;
 use crate::blocking::run_blocking;
 use crate::controller::lifecycle::NotReleased;
 use crate::partition::PartitionHandle;
-use crate::replication::handover;
 
+/// Producers with `acks=1` wait meanwhile, also for a follower that hangs. The successor gets more time in its handover.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Broker {
@@ -20,10 +21,12 @@ impl Broker {
     /// # Errors
     /// See [`BrokerLifecycle::shut_down`](crate::controller::lifecycle::BrokerLifecycle::shut_down).
     pub async fn release_leaderships(&self, deadline: Deadline) -> Result<(), NotReleased> {
-        if self.lease.retire() {
-            // The election and the closing of the logs need the rest of the time.
-            let limit = handover::TIMEOUT.min(deadline.remaining() / 3);
-            if timeout(limit, self.until_replicated()).await.is_err() {
+        if !self.lease.is_retired() && !deadline.is_over() {
+            // A leadership that is still on its way here must not move on before its records have arrived.
+            let settled = self.metadata.until_settled_past(self.metadata.applied_offset().plus(-1));
+            let _ = timeout(deadline.remaining() / 3, settled).await;
+            self.lease.retire();
+            if timeout(REPLICATION_TIMEOUT, self.until_replicated()).await.is_err() {
                 tracing::warn!(
                     "shutting down before all in-sync replicas have fsynced the records with acks=1"
                 );
@@ -33,9 +36,8 @@ impl Broker {
     }
 
     /// A handover reaches only the first successor, which may be shutting down too. So the whole ISR gets the records
-    /// first, including those of a leadership that is still on its way here.
+    /// first.
     async fn until_replicated(&self) {
-        self.metadata.until_settled_past(self.metadata.applied_offset().plus(-1)).await;
         // Without a session, other brokers may lead already.
         while self.replicas.needs_hand_over() && self.clock.now() < self.lease.until() {
             let replicas = Arc::clone(&self.replicas);

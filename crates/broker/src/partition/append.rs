@@ -151,6 +151,12 @@ impl PartitionHandle {
             })
     }
 
+    /// Whether another replica is about to lead.
+    fn is_leaving(&self, state: &State) -> bool {
+        state.replica.leader_epoch() < state.successor_epoch
+            || self.context.lease.is_retired() && self.role.load().in_sync_replicas.len() > 1
+    }
+
     fn lacks_acknowledged(&self, state: &State, follower: BrokerId) -> bool {
         // The previous leader may have acknowledged the records from before this epoch.
         let end =
@@ -178,7 +184,7 @@ impl PartitionHandle {
         if let Err(refusal) = self.admit_writer(state, || records.sequenced_producer()) {
             return Outcome::Known(Err(refusal.into()));
         }
-        if options.acks == Acks::Leader && state.replica.leader_epoch() < state.successor_epoch {
+        if options.acks == Acks::Leader && self.is_leaving(state) {
             return Outcome::Known(Err(AppendError::LeaseExpired.into()));
         }
         let first_sequence = options.first_sequence;

@@ -131,12 +131,16 @@ impl SessionLease {
     /// Whether this broker may soon give up its leaderships. `acks=1` then waits like `acks=all`, so that the new leaders
     /// have all acknowledged records.
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.0.is_in_doubt.load(Ordering::Relaxed) || self.0.is_retired.load(Ordering::Relaxed)
+        self.0.is_in_doubt.load(Ordering::Relaxed)
     }
 
-    /// Puts the lease in doubt for good, because the broker shuts down. Returns false if it was retired already.
-    pub(crate) fn retire(&self) -> bool {
-        !self.0.is_retired.swap(true, Ordering::Relaxed)
+    /// Whether this broker shuts down. It then rejects `acks=1` wherever another replica can lead.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.0.is_retired.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn retire(&self) {
+        self.0.is_retired.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn set_in_doubt(&self, value: bool) {

@@ -26,7 +26,7 @@ use crate::replica_manager::{Election, ReplicaManager};
 use crate::supervision::essential;
 
 /// A follower of a broker with a slow disk is seconds behind. The partition takes no writes meanwhile.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// A successor that has neither called nor fetched for this long leads already, as 0.5.0 does.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);

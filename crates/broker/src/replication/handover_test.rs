@@ -1,4 +1,4 @@
-//! A complete broker leads, and a reassignment removes its replica. The test plays the controller and the successor.
+//! A complete broker leads, and gives up its leadership. The test plays the controller and the successor.
 
 use klamm_log::fs::MemoryFs;
 use klamm_metadata::{
@@ -19,14 +19,17 @@ const LEADER: BrokerId = BrokerId(1);
 const SUCCESSOR: BrokerId = BrokerId(2);
 const PARTITION: PartitionId = PartitionId(0);
 
-struct Moved {
-    _controller: FakeController,
+struct Leader {
+    controller: FakeController,
     broker: Broker,
     replica: PartitionHandle,
-    began: Instant,
 }
 
-impl Moved {
+fn first_registration() -> PartitionRegistration {
+    PartitionRegistration::new(vec![LEADER, SUCCESSOR], vec![LEADER, SUCCESSOR])
+}
+
+impl Leader {
     /// The leader has one record with `acks=1` that the successor lacks.
     async fn new() -> Self {
         let controller = controller(HISTORY_LEVEL, 0).await;
@@ -38,11 +41,10 @@ impl Moved {
             shutting_down: true,
             ..registration(0)
         };
-        let old = PartitionRegistration::new(vec![LEADER, SUCCESSOR], vec![LEADER, SUCCESSOR]);
         let created = MetadataRecord::PartitionCreated {
             topic: TOPIC,
             partition: PARTITION,
-            registration: old.clone(),
+            registration: first_registration(),
         };
         controller.update(|script| script.commit(&[MetadataRecord::BrokerRegistered(successor), created]));
         let broker = start(&controller, &MemoryFs::new()).await;
@@ -51,14 +53,20 @@ impl Moved {
             append(&replica).await.then_some(replica)
         })
         .await;
+        Self { controller, broker, replica }
+    }
+
+    /// Reassigns the partition to the successor, and returns when it did.
+    fn reassign(&self) -> Instant {
+        let old = first_registration();
         let mut new = PartitionRegistration::new(vec![SUCCESSOR], vec![SUCCESSOR]);
         new.leader_epoch = old.leader_epoch.next().unwrap();
         new.partition_epoch = old.partition_epoch.next().unwrap();
         let change =
             MetadataRecord::PartitionChanged(PartitionChanged::between(TOPIC, PARTITION, &old, &new));
         let began = Instant::now();
-        controller.update(|script| script.commit(&[change]));
-        Self { _controller: controller, broker, replica, began }
+        self.controller.update(|script| script.commit(&[change]));
+        began
     }
 
     /// Returns whether the replica still serves the successor.
@@ -78,9 +86,8 @@ impl Moved {
         self.replica.on_follower_fetch(&fetch).is_ok()
     }
 
-    async fn until_removed(&self) -> Duration {
+    async fn until_removed(&self) {
         until(async || self.broker.replicas().partitions().is_empty().then_some(())).await;
-        self.began.elapsed()
     }
 }
 
@@ -110,17 +117,35 @@ async fn until<T>(condition: impl AsyncFn() -> Option<T>) -> T {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_replica_serves_a_successor_that_has_not_learned_of_its_election() {
-    let moved = Moved::new().await;
-    while moved.began.elapsed() < 2 * SILENCE_MAX {
-        assert!(moved.fetch(Offset(0)));
+    let leader = Leader::new().await;
+    let began = leader.reassign();
+    while began.elapsed() < 2 * SILENCE_MAX {
+        assert!(leader.fetch(Offset(0)));
         sleep(CHECK_INTERVAL).await;
     }
-    assert!(!append(&moved.replica).await);
-    assert!(moved.fetch(moved.replica.log().log_end_offset()));
-    assert!(moved.until_removed().await < TIMEOUT);
+    assert!(!append(&leader.replica).await);
+    assert!(leader.fetch(leader.replica.log().log_end_offset()));
+    leader.until_removed().await;
+    assert!(began.elapsed() < TIMEOUT);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_successor_that_neither_calls_nor_fetches_is_not_awaited() {
-    assert!((SILENCE_MAX..TIMEOUT).contains(&Moved::new().await.until_removed().await));
+    let leader = Leader::new().await;
+    let began = leader.reassign();
+    leader.until_removed().await;
+    assert!((SILENCE_MAX..TIMEOUT).contains(&began.elapsed()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_shuts_down_stores_no_record_that_a_producer_would_repeat() {
+    let leader = Leader::new().await;
+    let end = leader.replica.log().log_end_offset();
+    assert!(leader.replica.awaits_followers());
+    // Whether the controller releases the broker does not matter here.
+    let _ = leader.broker.release_leaderships(Deadline::after(SILENCE_MAX)).await;
+    assert!(!append(&leader.replica).await);
+    assert_eq!(leader.replica.log().log_end_offset(), end);
+    assert!(leader.fetch(end));
+    assert!(!leader.replica.awaits_followers());
 }
