@@ -20,6 +20,7 @@ use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, Offset, Timestamp};
 use crate::decision::draft::Draft;
 use crate::decision::result::last_entry_offset;
 use crate::partitions::replication_control::Loss;
+use crate::partitions::settings::write_caching_feature;
 use crate::{ControlConfig, ControlResult, HasErrorCode, Liveness, ReplicationControl};
 
 /// Decisions about brokers, on one image.
@@ -195,7 +196,11 @@ impl<'a> ClusterControl<'a> {
                 RecoveryVerdict::Lossy => Loss::Anything,
             };
             let newcomers = liveness.newcomers(self.now);
-            ReplicationControl::remove_from_isr(&mut draft, self.config, request.broker, loss, &newcomers);
+            // A process of 0.5.0 has not said that it caches, so what its replacement says counts too.
+            let write_caching =
+                self.config.write_caching || request.features.contains(&write_caching_feature());
+            let config = ControlConfig { write_caching, ..self.config.clone() };
+            ReplicationControl::remove_from_isr(&mut draft, &config, request.broker, loss, &newcomers);
             if loss == Loss::Anything {
                 crate::trash::distrust(&mut draft, request.broker);
             }

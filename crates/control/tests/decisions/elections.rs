@@ -97,6 +97,16 @@ fn a_crash_ends_the_eligibility_of_a_broker_that_alone_has_cached_its_writes() {
 }
 
 #[test]
+fn a_crash_ends_the_eligibility_of_a_broker_that_reports_its_caching_only_afterwards() {
+    let mut cluster = Cluster::new(3);
+    cluster.topic("t", 3, &[&[1, 2, 3]]);
+    cluster.restart(3, RecoveryVerdict::CrashedDurable);
+    cluster.config.features.push(write_caching_feature());
+    cluster.restart(2, RecoveryVerdict::CrashedDurable);
+    assert_eq!(state(&cluster.partition("t", 0)), (Some(1), vec![1], vec![3], vec![2]));
+}
+
+#[test]
 fn a_lossy_last_leader_is_not_elected_again() {
     let mut cluster = Cluster::new(2);
     cluster.topic("t", 1, &[&[1, 2]]);
