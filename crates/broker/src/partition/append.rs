@@ -151,10 +151,10 @@ impl PartitionHandle {
             })
     }
 
-    /// Whether another replica is about to lead.
+    /// Whether another replica may lead next.
     fn is_leaving(&self, state: &State) -> bool {
         state.replica.leader_epoch() < state.successor_epoch
-            || self.context.lease.is_retired() && self.role.load().in_sync_replicas.len() > 1
+            || self.context.lease.is_retired() && self.role.load().replicas > 1
     }
 
     fn lacks_acknowledged(&self, state: &State, follower: BrokerId) -> bool {

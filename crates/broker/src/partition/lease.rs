@@ -134,7 +134,7 @@ impl SessionLease {
         self.0.is_in_doubt.load(Ordering::Relaxed)
     }
 
-    /// Whether this broker shuts down. It then rejects `acks=1` wherever another replica can lead.
+    /// Whether this broker shuts down. It then rejects `acks=1` on all replicated partitions.
     pub(crate) fn is_retired(&self) -> bool {
         self.0.is_retired.load(Ordering::Relaxed)
     }
