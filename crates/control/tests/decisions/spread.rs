@@ -165,7 +165,7 @@ impl Outage {
     }
 
     /// What the busiest broker leads under any choice of leaders: each set of brokers must lead the partitions
-    /// that have no replica in sync outside it.
+    /// that have no replica in sync outside it. A broker also keeps as many as prefer it.
     fn unavoidable(&self) -> u32 {
         let mut by_isr: BTreeMap<u32, u32> = BTreeMap::new();
         for (.., partition) in self.image.topics.partitions().filter(|(.., known)| !known.isr.is_empty()) {
@@ -174,7 +174,9 @@ impl Outage {
         let confined =
             |set: u32| by_isr.iter().filter(|(isr, _)| *isr & !set == 0).map(|(_, n)| n).sum::<u32>();
         let sets = 1..1u32 << self.image.cluster.brokers().count();
-        sets.map(|set| confined(set).div_ceil(set.count_ones())).max().unwrap_or(0)
+        let others = self.image.cluster.brokers().filter(|broker| broker.id != self.away);
+        let preferred = others.map(|broker| self.image.topics.load(broker.id).preferred);
+        sets.map(|set| confined(set).div_ceil(set.count_ones())).chain(preferred).max().unwrap_or(0)
     }
 }
 
@@ -218,6 +220,18 @@ fn a_broker_keeps_the_partitions_that_prefer_it() {
     cluster.topic("u", 1, &[&[3, 1, 2]]);
     let mut outage = Outage::begin(&cluster, 3, false);
     assert_eq!((outage.balance(), outage.leaders()), (0, vec![10, 1]));
+}
+
+#[test]
+fn a_failure_does_not_relieve_a_broker_that_assignments_have_overloaded() {
+    let mut cluster = cluster_on(&[1; 8], 6_758_172_791_725_897_114);
+    create_in_one_order(&mut cluster, 2, 1);
+    create(&mut cluster, 15, 1);
+    create_in_one_order(&mut cluster, 1, 2);
+    let mut outage = Outage::begin(&cluster, 1, false);
+    outage.balance();
+    assert_eq!(cluster.image.topics.load(b(2)).preferred, 4);
+    assert_eq!((outage.busiest(), outage.unavoidable()), (4, 4));
 }
 
 #[test]
