@@ -159,13 +159,17 @@ impl Outage {
 
     /// Whether the busiest broker is above the even share by at most a tenth, or by at most one partition.
     fn is_spread(&self) -> bool {
+        self.is_near_even(self.busiest())
+    }
+
+    fn is_near_even(&self, leaders: u32) -> bool {
         let brokers = self.leaders().len() as u32;
         let total: u32 = self.leaders().iter().sum();
-        self.busiest() * brokers * 10 <= total * 11 || self.busiest() * brokers <= total + brokers
+        leaders * brokers * 10 <= total * 11 || leaders * brokers <= total + brokers
     }
 
     /// What the busiest broker leads under any choice of leaders: each set of brokers must lead the partitions
-    /// that have no replica in sync outside it. A broker also keeps as many as prefer it.
+    /// that have no replica in sync outside it.
     fn unavoidable(&self) -> u32 {
         let mut by_isr: BTreeMap<u32, u32> = BTreeMap::new();
         for (.., partition) in self.image.topics.partitions().filter(|(.., known)| !known.isr.is_empty()) {
@@ -174,9 +178,7 @@ impl Outage {
         let confined =
             |set: u32| by_isr.iter().filter(|(isr, _)| *isr & !set == 0).map(|(_, n)| n).sum::<u32>();
         let sets = 1..1u32 << self.image.cluster.brokers().count();
-        let others = self.image.cluster.brokers().filter(|broker| broker.id != self.away);
-        let preferred = others.map(|broker| self.image.topics.load(broker.id).preferred);
-        sets.map(|set| confined(set).div_ceil(set.count_ones())).chain(preferred).max().unwrap_or(0)
+        sets.map(|set| confined(set).div_ceil(set.count_ones())).max().unwrap_or(0)
     }
 }
 
@@ -231,7 +233,7 @@ fn a_failure_does_not_relieve_a_broker_that_assignments_have_overloaded() {
     let mut outage = Outage::begin(&cluster, 1, false);
     outage.balance();
     assert_eq!(cluster.image.topics.load(b(2)).preferred, 4);
-    assert_eq!((outage.busiest(), outage.unavoidable()), (4, 4));
+    assert_eq!((outage.busiest(), outage.unavoidable()), (4, 3));
 }
 
 #[test]
@@ -264,7 +266,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// After each single failure, the busiest broker leads at most a tenth or one partition more than the even
-    /// share, unless no choice of leaders among the in-sync replicas is better.
+    /// share, unless no choice of leaders among the in-sync replicas is better. A broker may always lead as many
+    /// partitions as prefer it.
     #[test]
     fn leaderships_spread_after_each_failure_and_return(
         racks in prop_oneof![(2..9usize).prop_map(|n| vec![0; n]), prop::collection::vec(1..5u8, 2..9)],
@@ -282,8 +285,11 @@ proptest! {
         for id in 1..=racks.len() as i32 {
             let mut outage = Outage::begin(&cluster, id, is_controlled);
             outage.balance();
-            let is_best = outage.busiest() == outage.unavoidable();
-            prop_assert!(outage.is_spread() || is_best, "without {}: {:?}", id, outage.leaders());
+            let loads = outage.image.cluster.brokers().map(|broker| outage.image.topics.load(broker.id));
+            let with_extra = loads.filter(|load| load.leaders > load.preferred);
+            let busiest = with_extra.map(|load| load.leaders).max().unwrap_or(0);
+            let is_best = busiest <= outage.unavoidable();
+            prop_assert!(outage.is_near_even(busiest) || is_best, "without {}: {:?}", id, outage.leaders());
             check_image(&outage.image, &outage.config);
             outage.end();
             outage.balance();
