@@ -38,8 +38,8 @@ pub mod stores;
 pub mod tools;
 
 pub use clients::{
-    crowd, elections, group_load, http, light_group, quiet, setup, share_member, streams_requests,
-    transactional, workload,
+    bursts, crowd, elections, group_load, http, light_group, paced, quiet, setup, share_member,
+    streams_requests, transactional, workload,
 };
-pub use faults::{disk, hosts, network, rounds, stalls};
+pub use faults::{disk, hosts, network, rounds, stalls, volume};
 pub use nodes::{cluster, kafka, node_process, ports, process, single_node};

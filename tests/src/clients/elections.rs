@@ -28,12 +28,17 @@ pub struct Elections {
 impl Epochs {
     /// Begins to watch the quorum, the brokers and `topic`. It creates a topic of its own for that.
     pub async fn watch(admin: &Admin, topic: &str) -> Result<Self, ClientError> {
-        let name = format!("{topic}-unreplicated");
+        let name = Self::own_topic(topic);
         let brokers = admin.describe_cluster().await?.brokers;
         let assignment = brokers.iter().map(|broker| vec![broker.id]).collect();
         let configs = setup::configs(&[("min.insync.replicas", "1")]);
         setup::create_topic(admin, NewTopic { assignment, configs, ..NewTopic::named(&name) }).await;
         Self::read(admin, &name, topic).await
+    }
+
+    /// The name of the topic that [`watch`](Self::watch) creates beside `topic`.
+    pub fn own_topic(topic: &str) -> String {
+        format!("{topic}-unreplicated")
     }
 
     async fn read(admin: &Admin, unreplicated: &str, replicated: &str) -> Result<Self, ClientError> {

@@ -150,11 +150,11 @@ pub fn available() -> Result<(), ToolError> {
 }
 
 /// An administration program. If it does not exist, running it fails.
-fn administration(name: &str) -> Command {
+pub(super) fn administration(name: &str) -> Command {
     Command::new(tools::administration(name).unwrap_or_else(|_| name.into()))
 }
 
-fn run(command: &mut Command) -> Result<(), HarnessError> {
+pub(super) fn run(command: &mut Command) -> Result<(), HarnessError> {
     let outcome = run_to_end(command, STEP_TIME_MAX).map_err(io::Error::other);
     outcome.map(|_| ()).map_err(HarnessError::io("set up a disk"))
 }

@@ -1,6 +1,6 @@
 //! Measures the same work without a broker: only sockets, files and checksums.
 //!
-//! Each part is a separate process with one blocking thread, like a broker and its client.
+//! Each part that has a subcommand is a separate process with one blocking thread, like a broker and its client.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use self::log::{BareLog, LogOptions};
 
+pub(crate) mod appends;
 mod log;
 pub(crate) mod node;
 mod paced;

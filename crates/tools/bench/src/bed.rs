@@ -10,15 +10,18 @@ use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::stores::TestStore;
 use klamm_tests::tools::Jars;
+use klamm_tests::volume::FileSystem;
 use klamm_types::{TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use self::security::{Access, SecuredListener};
+use self::volumes::Volumes;
 use crate::chosen::IfChosen;
 
 pub(crate) mod nodes;
 pub(crate) mod security;
 pub(crate) mod store;
+pub(crate) mod volumes;
 
 /// Kafka uses the broker's value, regardless of the topic's setting.
 pub(crate) const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
@@ -64,6 +67,8 @@ pub(crate) struct BedSpec<'a> {
     pub(crate) data_disks: &'a [PathBuf],
     /// The same for [`System::OnSlowDisks`], which is not started without any.
     pub(crate) slow_disks: &'a [PathBuf],
+    /// If set, each node has a volume of its own with this file system, instead of `data_disks`.
+    pub(crate) volumes: Option<FileSystem>,
 }
 
 /// A cluster of each system, all with the same number of nodes.
@@ -78,6 +83,8 @@ pub(crate) struct Bed {
     pub(crate) nodes: u16,
     data_disks: Vec<PathBuf>,
     paused: Vec<System>,
+    /// Must be dropped after the clusters.
+    volumes: Vec<(System, Volumes)>,
 }
 
 /// The information needed to put load on one of them.
@@ -89,11 +96,26 @@ pub(crate) struct Side {
     pub(crate) secured: Option<Access>,
 }
 
+impl BedSpec<'_> {
+    fn make_volumes(&self) -> anyhow::Result<Vec<(System, Volumes)>> {
+        let Some(file_system) = self.volumes else { return Ok(Vec::new()) };
+        let mut counts = vec![(System::Klamm, self.nodes), (System::Bare, 1)];
+        counts.extend(self.baseline.map(|_| (System::Baseline, self.nodes)));
+        counts.extend(self.kafka.map(|_| (System::Kafka, self.nodes)));
+        counts.into_iter().map(|(system, count)| Ok((system, Volumes::new(count, file_system)?))).collect()
+    }
+}
+
 impl Bed {
     /// Starts the clusters with their defaults, except that files are removed soon after they are deleted, groups
     /// rebalance without a delay, and the listen backlog is the same.
     pub(crate) async fn start(spec: &BedSpec<'_>) -> anyhow::Result<Self> {
         let nodes = spec.nodes;
+        let volumes = spec.make_volumes()?;
+        let data_disks = |system| match volumes.iter().find(|(owner, _)| *owner == system) {
+            Some((_, volumes)) => volumes.directories(),
+            None => spec.data_disks.to_vec(),
+        };
         // As recommended for Kafka: internal topics on all brokers, up to three.
         let replicas = nodes.min(3).to_string();
         let mut theirs = KafkaSpec::as_shipped(nodes)
@@ -102,8 +124,8 @@ impl Bed {
             .with("share.coordinator.state.topic.replication.factor", &replicas)
             .with("share.coordinator.state.topic.min.isr", &nodes.min(2).to_string())
             .with(FIRST_TASK_DELAY.0, FIRST_TASK_DELAY.1);
-        theirs.data_disks = spec.data_disks.to_vec();
-        let mut ours = ClusterSpec { nodes, data_disks: spec.data_disks.to_vec(), ..ClusterSpec::default() };
+        theirs.data_disks = data_disks(System::Kafka);
+        let mut ours = ClusterSpec { nodes, data_disks: data_disks(System::Klamm), ..ClusterSpec::default() };
         // A trash would keep the files of each pass for a day. A baseline may be too old to have one.
         ours = ours.with("klamm.trash.retention.ms", "0").with("klamm.unknown.settings", "warn");
         for &(name, value) in
@@ -116,7 +138,7 @@ impl Bed {
             ours = store::configure(ours, store);
         }
         let slow = ClusterSpec { data_disks: spec.slow_disks.to_vec(), ..ours.clone() };
-        let mut older = ours.clone();
+        let mut older = ClusterSpec { data_disks: data_disks(System::Baseline), ..ours.clone() };
         let secured =
             (spec.has_tls || spec.has_tls_listener).then(|| SecuredListener::new(nodes)).transpose()?;
         if let Some(secured) = &secured {
@@ -149,6 +171,7 @@ impl Bed {
             nodes,
             data_disks: spec.data_disks.to_vec(),
             paused: Vec::new(),
+            volumes,
         })
     }
 
@@ -228,6 +251,12 @@ impl Bed {
 
     pub(crate) fn data_directories(&self, system: System) -> Vec<PathBuf> {
         self.ids().map(|id| self.data(system, id)).collect()
+    }
+
+    /// # Panics
+    /// If the system was started without [volumes](BedSpec::volumes).
+    pub(crate) fn volumes(&self, system: System) -> &Volumes {
+        &self.volumes.iter().find(|(owner, _)| *owner == system).expect("the row has volumes").1
     }
 
     /// A directory on the file system on which the contenders keep their data.

@@ -1,8 +1,7 @@
 //! Sets up a slow disk for the data of the benchmarks, and measures the speed of a disk without a broker.
 //!
-//! A slow disk is ext4 on a loop device, whose file is served through FUSE by a process that delays requests
-//! ([`device`]). The limits of cgroups cannot do this: they cannot delay a sync, and those of version 1 miss the kernel's
-//! writeback, which is how Kafka's data reaches the disk.
+//! A capped volume limits the rate. The kernel's throttle cannot delay a sync, so for that the disk's image is served
+//! through FUSE by a process that does ([`device`]).
 
 pub(crate) mod device;
 
@@ -16,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use klamm_tests::disk::{self, Disk};
+use klamm_tests::volume::{Cap, FileSystem, Volume};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -49,13 +49,13 @@ impl SlowDisks {
         let disks = (0..count).map(|_| SlowDisk::set_up(limits, size)).collect::<anyhow::Result<_>>();
         disks.map(Self).map_err(|error| {
             let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
-            anyhow!("cannot set up a slow disk, which needs root, FUSE, loop devices and mkfs.ext4: {reason}")
+            anyhow!("cannot set up a slow disk, which needs root, loop devices, mkfs.ext4, FUSE for syncs and cgroup v1 for a rate: {reason}")
         })
     }
 
     /// Sets up `count` disks for the contenders of `--slow-disks`.
     pub(crate) fn for_contenders(count: u16) -> anyhow::Result<Self> {
-        Self::new(&Limits::CLOUD_VOLUME, count, CONTENDER_SIZE)
+        Self::new(&Limits::from_cloud_volume(), count, CONTENDER_SIZE)
     }
 
     pub(crate) fn set_sync(&self, ms: u32) -> std::io::Result<()> {
@@ -81,13 +81,38 @@ impl SlowDisks {
 
     /// Where the disks are mounted.
     pub(crate) fn directories(&self) -> Vec<PathBuf> {
-        self.0.iter().flat_map(|disk| &disk.mounted).map(|disk| disk.at().to_owned()).collect()
+        self.0.iter().flat_map(|disk| &disk.mounted).map(|mounted| mounted.at().to_owned()).collect()
+    }
+}
+
+/// The file system of a slow disk.
+enum Mounted {
+    Plain(Disk),
+    Capped(Volume),
+}
+
+impl Mounted {
+    /// Without a cap, `image` must have a file system.
+    fn new(image: &Path, at: PathBuf, cap: Option<Cap>) -> anyhow::Result<Self> {
+        let Some(cap) = cap else {
+            return Ok(Self::Plain(Disk::of_image(image.to_owned(), at, EXT4_OPTIONS)?));
+        };
+        let volume = Volume::from_image(image, FileSystem::Ext4)?;
+        volume.set_cap(cap)?;
+        Ok(Self::Capped(volume))
+    }
+
+    fn at(&self) -> &Path {
+        match self {
+            Self::Plain(disk) => disk.at(),
+            Self::Capped(volume) => volume.at(),
+        }
     }
 }
 
 /// A slow disk. It is removed with this value, or when the process dies.
 struct SlowDisk {
-    mounted: Option<Disk>,
+    mounted: Option<Mounted>,
     /// Ends when the loop device releases its file, which is when the file system is unmounted.
     server: Option<Child>,
     directory: TempDir,
@@ -95,21 +120,28 @@ struct SlowDisk {
 
 impl SlowDisk {
     fn set_up(limits: &Limits, size: u64) -> anyhow::Result<Self> {
-        let fuse = File::options().read(true).write(true).open("/dev/fuse");
-        let fuse = fuse.map_err(|error| anyhow!("/dev/fuse: {error}"))?;
         let mut slow =
             Self { mounted: None, server: None, directory: TempDir::with_prefix("klamm-bench-disk-")? };
         let [image, device, at] = ["image", "device", "disk"].map(|name| slow.directory.path().join(name));
-        disk::format(&image, size)?;
+        if limits.cap().is_some() {
+            File::create(&image)?.set_len(size)?;
+        } else {
+            disk::format(&image, size)?;
+        }
+        if !limits.delays_syncs() {
+            slow.mounted = Some(Mounted::new(&image, at, limits.cap())?);
+            fs::remove_file(&image)?;
+            return Ok(slow);
+        }
+        let fuse = File::options().read(true).write(true).open("/dev/fuse");
+        let fuse = fuse.map_err(|error| anyhow!("/dev/fuse: {error}"))?;
         let stored = File::options().read(true).write(true).open(&image)?;
         fs::remove_file(&image)?;
         File::create(&device)?;
         let mut mount = Command::new("mount");
         mount.args(["--internal-only", "--no-canonicalize", "-t", "fuse", "-o", FUSE_OPTIONS, "klamm-bench"]);
         run(mount.arg(&device).stdin(fuse.try_clone()?))?;
-        let mounted = slow
-            .serve(limits, fuse, stored)
-            .and_then(|()| Ok(Disk::of_image(device.clone(), at, EXT4_OPTIONS)?));
+        let mounted = slow.serve(fuse, stored).and_then(|()| Mounted::new(&device, at, limits.cap()));
         // From here on, only the loop device keeps the FUSE mount alive.
         run(Command::new("umount").args(["--lazy", "--no-canonicalize"]).arg(&device))?;
         slow.mounted = Some(mounted?);
@@ -118,11 +150,11 @@ impl SlowDisk {
 
     /// Starts the FUSE server in its own process group, so that Ctrl-C does not stop it: a process that is killed
     /// during a write cannot exit until the server has responded.
-    fn serve(&mut self, limits: &Limits, fuse: File, stored: File) -> anyhow::Result<()> {
+    fn serve(&mut self, fuse: File, stored: File) -> anyhow::Result<()> {
         self.set_sync(0)?;
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("device").arg(self.directory.path().join(SYNC_FILE));
-        command.args(limits.rate().map(|rate| rate.to_string())).process_group(0);
+        command.process_group(0);
         self.server = Some(command.stdin(fuse).stdout(stored).spawn()?);
         Ok(())
     }

@@ -56,7 +56,7 @@ enum Verb {
 /// The rows to measure, and the number of passes.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Only these rows [default: all but overload-*]; `overload` names all of those
+    /// Only these rows [default: all but overload-*]; `capped` and `overload` name all rows with that prefix
     #[arg(long, value_name = "ROW", value_delimiter = ',')]
     rows: Vec<String>,
     /// The programs that generate load
@@ -80,7 +80,7 @@ pub(crate) struct Options {
     /// The number of measured passes
     #[arg(long, value_name = "N", default_value_t = 7)]
     passes: usize,
-    /// The length of a pass of `ordinary`, and the least length of one in the rows of producers' throughput
+    /// The length of a pass of `ordinary`, `capped-sustained` and `capped-latency`, and the least length of one in the rows of producers' throughput
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     pass_time: u32,
     /// Which contenders run a first pass that is not counted
@@ -107,6 +107,8 @@ pub(crate) struct Options {
     /// The file for all samples, as lines of JSON
     #[arg(long, value_name = "FILE", default_value = "target/bench.jsonl")]
     samples: PathBuf,
+    #[command(flatten)]
+    capped: rows::CappedOptions,
     #[command(flatten)]
     ordinary: rows::OrdinaryOptions,
     #[command(flatten)]

@@ -54,6 +54,11 @@ impl std::fmt::Display for Ratio {
     }
 }
 
+/// NaN if there are no times.
+pub(crate) fn percentile_ms(sorted: &[std::time::Duration], percent: usize) -> f64 {
+    sorted.get(sorted.len() * percent / 100).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

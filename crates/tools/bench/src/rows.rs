@@ -2,6 +2,7 @@
 //! `cargo xtask bench -- list` explains the names.
 
 mod bare_nodes;
+mod capped;
 mod compaction;
 mod consume;
 mod floor;
@@ -29,6 +30,7 @@ use klamm_tests::hosts::Namespace;
 use klamm_tests::tools;
 use tokio::time::Instant;
 
+pub(crate) use self::capped::CappedOptions;
 pub(crate) use self::ordinary::OrdinaryOptions;
 pub(crate) use self::overload::OverloadOptions;
 use self::turns::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED};
@@ -73,6 +75,7 @@ struct Row {
 }
 
 enum Work {
+    Capped(capped::Case),
     Ordinary,
     Produce(&'static [produce::Case]),
     Consume,
@@ -97,7 +100,8 @@ impl Work {
     fn takes_any_contenders(&self) -> bool {
         matches!(
             self,
-            Self::Ordinary
+            Self::Capped(_)
+                | Self::Ordinary
                 | Self::Produce(_)
                 | Self::Consume
                 | Self::Latency
@@ -124,6 +128,21 @@ impl Work {
 /// A row is here because the manual publishes its figure, or because work on its speed is planned. Neighbours with the
 /// same number of nodes, TLS and store share their clusters.
 const ROWS: &[Row] = &[
+    replicated(
+        capped::BURSTS,
+        "capped volumes: bursts above the cap, beside a quiet producer",
+        Work::Capped(capped::Case::Bursts),
+    ),
+    replicated(
+        "capped-sustained",
+        "capped volumes: the highest rate, its bytes and IOPS",
+        Work::Capped(capped::Case::Sustained),
+    ),
+    replicated(
+        "capped-latency",
+        "capped volumes: latency at 0.7 of the cap",
+        Work::Capped(capped::Case::Latency),
+    ),
     replicated(
         ordinary::ROW,
         "20 producers, 100 partitions, far below the peak: latency and CPU",
@@ -202,8 +221,13 @@ impl Row {
     }
 
     fn shares_clusters_with(&self, next: &Self) -> bool {
-        let clusters = |row: &Self| (row.nodes, row.has_tls, row.has_store(), row.has_others());
+        let clusters =
+            |row: &Self| (row.nodes, row.has_tls, row.has_store(), row.has_others(), row.is_capped());
         clusters(self) == clusters(next) && !matches!(next.work, Work::Footprint)
+    }
+
+    fn is_capped(&self) -> bool {
+        matches!(self.work, Work::Capped(_))
     }
 
     fn has_store(&self) -> bool {
@@ -227,12 +251,15 @@ pub(crate) fn list() {
 
 /// Runs the requested rows.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let rows = chosen(options)?;
+    let mut rows = chosen(options)?;
     ensure!(options.passes > 0 && options.scale > 0.0, "nothing would be measured");
     raise_open_files()?;
     // The process starts again for the rows of overload, and has run the others by then.
-    if !rows.is_empty() && Namespace::entered().is_none() {
-        run_in_turns(options, &rows)?;
+    if Namespace::entered().is_none() {
+        capped::remove_if_unavailable(options, &mut rows)?;
+        if !rows.is_empty() {
+            run_in_turns(options, &rows)?;
+        }
     }
     overload::run(options)
 }
@@ -261,7 +288,8 @@ fn run_in_turns(options: &Options, rows: &[&Row]) -> anyhow::Result<()> {
             has_store: first.has_store(),
             kafka: (has_kafka && first.has_others()).then(|| &*tools.jars),
             data_disks: &data_disks,
-            slow_disks: &slow_disks.directories(),
+            slow_disks: &if first.is_capped() { Vec::new() } else { slow_disks.directories() },
+            volumes: first.is_capped().then_some(options.capped.volume_fs),
             // An older build may lack the settings.
             baseline: options.baseline.as_deref().filter(|_| !first.has_tls && first.has_others()),
         };
@@ -284,7 +312,9 @@ fn run_in_turns(options: &Options, rows: &[&Row]) -> anyhow::Result<()> {
                 has_kafka_had_ordinary_load: false,
             };
             for speed in options.disk.speeds() {
-                disks.set_speed(speed, run.report)?;
+                if !first.is_capped() {
+                    disks.set_speed(speed, run.report)?;
+                }
                 run.rows(rows).await?;
             }
             anyhow::Ok(())
@@ -309,12 +339,15 @@ fn find_tools(options: &Options, rows: &[&Row], has_kafka: bool) -> anyhow::Resu
 /// The rows of `--rows`, or all that the contenders allow, in the order of [`ROWS`].
 fn chosen(options: &Options) -> anyhow::Result<Vec<&'static Row>> {
     let can_run = |row: &Row| row.work.takes_any_contenders() || !options.without.contains(&Contender::Kafka);
-    for name in options.rows.iter().filter(|name| !overload::has_row(name)) {
+    for name in options.rows.iter().filter(|name| !overload::has_row(name) && *name != capped::ALL) {
         let row = ROWS.iter().find(|row| row.name == name);
         let row = row.with_context(|| format!("no row {name}; see `klamm-bench list`"))?;
         ensure!(can_run(row), "row {name} compares with Kafka only, and cannot run without it");
     }
-    let is_named = |row: &Row| options.rows.is_empty() || options.rows.iter().any(|name| name == row.name);
+    let is_named = |row: &Row| {
+        let names_it = |name: &String| name == row.name || name == capped::ALL && row.is_capped();
+        options.rows.is_empty() || options.rows.iter().any(names_it)
+    };
     Ok(ROWS.iter().filter(|row| is_named(row) && can_run(row)).collect())
 }
 
@@ -349,6 +382,7 @@ impl Run<'_> {
 
     async fn row(&mut self, row: &Row) -> anyhow::Result<()> {
         match row.work {
+            Work::Capped(case) => Box::pin(capped::run(self, row.name, case)).await,
             Work::Ordinary => ordinary::run(self).await,
             Work::Produce(cases) => Box::pin(produce::run(self, row.name, cases)).await,
             Work::Consume => consume::run(self, row.name).await,

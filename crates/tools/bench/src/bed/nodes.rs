@@ -32,6 +32,12 @@ impl Bed {
         }
     }
 
+    /// The admin listeners of all nodes. Kafka has none.
+    pub(crate) fn admin_endpoints(&self, system: System) -> Vec<NodeAddress> {
+        let ids = self.ids().filter(|_| system != System::Kafka);
+        ids.map(|id| self.build(system).admin_endpoint(id)).collect()
+    }
+
     /// The data directory of one node.
     pub(crate) fn data(&self, system: System, id: u16) -> PathBuf {
         match system {

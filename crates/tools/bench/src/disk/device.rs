@@ -1,4 +1,4 @@
-//! A FUSE file system of one file, which responds as late as a slow disk would.
+//! A FUSE file system of one file, which delays each sync.
 //!
 //! It serves one request at a time. The data is kept in another file that is never synced, so the real disk adds nothing
 //! to the delays. The messages are those of `linux/fuse.h`, version 7.31.
@@ -12,8 +12,8 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::Context;
+use klamm_tests::volume::Cap;
 use rustix::io::Errno;
-use tokio::time::Instant;
 
 const FORGET: u32 = 2;
 const GETATTR: u32 = 3;
@@ -34,13 +34,11 @@ const MAX_PAGES: u32 = 1 << 22;
 const DIRECT_IO: u32 = 1;
 const PAGE: u32 = 4096;
 const WRITE_LEN_MAX: u32 = 1 << 20;
-/// How much idle time later transfers may use up. It makes up for late wake-ups, which would lower the rate.
-const CREDIT_MAX: Duration = Duration::from_millis(2);
 
 /// What makes a disk slow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct Limits {
-    /// Keep all data on a disk that transfers this many MB per second
+    /// Keep all data on a volume that writes this many MB per second
     #[arg(long, value_name = "MB_PER_S", value_parser = clap::value_parser!(u32).range(1..))]
     disk_rate: Option<u32>,
     /// Keep all data on a disk that takes this many milliseconds to flush its cache. With several values, the rows are
@@ -54,8 +52,6 @@ pub(crate) struct Limits {
 pub(crate) struct Options {
     /// A file with the milliseconds of a flush, which may change at any time
     sync_file: PathBuf,
-    /// MB per second
-    rate: Option<u32>,
 }
 
 /// The speed of a disk for some rows.
@@ -66,28 +62,27 @@ pub(crate) struct Speed {
 }
 
 impl Limits {
-    pub(super) const CLOUD_VOLUME: Self = Self { disk_rate: Some(250), disk_sync: Vec::new() };
+    /// The disks of `--slow-disks`.
+    pub(super) fn from_cloud_volume() -> Self {
+        Self { disk_rate: Some(250), disk_sync: vec![1, 3] }
+    }
 
     pub(crate) fn is_slow(&self) -> bool {
         *self != Self::default()
     }
 
-    pub(super) fn rate(&self) -> Option<u32> {
-        self.disk_rate
+    pub(super) fn cap(&self) -> Option<Cap> {
+        self.disk_rate.map(|rate| Cap { bytes_per_second: u64::from(rate) * 1_000_000, ..Cap::NONE })
+    }
+
+    pub(super) fn delays_syncs(&self) -> bool {
+        !self.disk_sync.is_empty()
     }
 
     /// The speeds with which the rows run; at least one.
     pub(crate) fn speeds(&self) -> Vec<Speed> {
         let speed = |index| Speed { rate: self.disk_rate, sync_ms: self.disk_sync.get(index).copied() };
         (0..self.disk_sync.len().max(1)).map(speed).collect()
-    }
-}
-
-impl Options {
-    /// When a transfer of `len` bytes ends, which arrives `now` at a disk whose last one ended at `last_end`.
-    fn transfer_end(&self, last_end: Instant, now: Instant, len: u32) -> Instant {
-        let Some(rate) = self.rate else { return now };
-        last_end.max(now - CREDIT_MAX) + Duration::from_nanos(u64::from(len) * 1_000 / u64::from(rate))
     }
 }
 
@@ -109,7 +104,7 @@ pub(crate) fn serve(options: Options) -> anyhow::Result<()> {
     // A disk waits neither for a processor nor for the writeback of others. Without the rights, it is only less exact.
     let _ = rustix::process::setpriority_process(None, -20);
     let _ = rustix::process::configure_io_flusher_behavior(true);
-    let mut device = Device { stored, options, last_end: Instant::now() };
+    let mut device = Device { stored, options };
     let (mut request, mut response) = (vec![0; (WRITE_LEN_MAX + PAGE) as usize], Vec::new());
     loop {
         let served = fuse.read(&mut request).and_then(|len| {
@@ -129,8 +124,6 @@ pub(crate) fn serve(options: Options) -> anyhow::Result<()> {
 struct Device {
     stored: File,
     options: Options,
-    /// When the last transfer ended.
-    last_end: Instant,
 }
 
 impl Device {
@@ -173,7 +166,6 @@ impl Device {
             READ | WRITE => {
                 let (offset, len) =
                     (u64::from_ne_bytes(field(body, 8)?), u32::from_ne_bytes(field(body, 16)?));
-                self.last_end = self.options.transfer_end(self.last_end, Instant::now(), len);
                 if opcode == READ {
                     out.resize(OUT_HEADER + len as usize, 0);
                     self.stored.read_exact_at(out.split_at_mut(OUT_HEADER).1, offset)?;
@@ -181,7 +173,6 @@ impl Device {
                     self.stored.write_all_at(body.get(WRITE_HEADER..).unwrap_or_default(), offset)?;
                     put(out, &[len, 0]);
                 }
-                sleep(self.last_end.saturating_duration_since(Instant::now()));
             }
             FSYNC => {
                 let ms = fs::read_to_string(&self.options.sync_file)?.parse().map_err(io::Error::other)?;
@@ -196,21 +187,4 @@ impl Device {
 fn field<const N: usize>(bytes: &[u8], at: usize) -> io::Result<[u8; N]> {
     let field = bytes.get(at..).and_then(<[u8]>::first_chunk).copied();
     field.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn transfers_take_their_time_and_idle_time_is_not_saved_up() {
-        let limits = Options { sync_file: PathBuf::new(), rate: Some(100) };
-        let (start, ms) = (Instant::now(), Duration::from_millis);
-        let first = limits.transfer_end(start, start, 1_000_000);
-        assert_eq!(first, start + ms(10));
-        // A wake-up that is a little late does not lower the rate.
-        assert_eq!(limits.transfer_end(first, first + ms(1), 1_000_000), start + ms(20));
-        assert_eq!(limits.transfer_end(first, start + ms(1_000), 1_000_000), start + ms(1_010) - CREDIT_MAX);
-        assert_eq!(Options { rate: None, ..limits }.transfer_end(start, first, 1_000_000), first);
-    }
 }

@@ -18,6 +18,7 @@ use super::site::{Environment, Fault, IDS, Site};
 use super::{Cell, OverloadOptions};
 use crate::bed::nodes::{PATIENCE, at};
 use crate::machine;
+use crate::ratio::percentile_ms;
 
 /// A cluster is normal if all replicas are in sync, and the quiet clients wait no longer than this.
 const NORMAL_LATENCY_MAX: Duration = Duration::from_millis(500);
@@ -223,8 +224,4 @@ pub(super) async fn seconds_until(
         }
     };
     timeout_at(start + limit, wait).await.map_or(f64::INFINITY, |()| start.elapsed().as_secs_f64())
-}
-
-fn percentile_ms(sorted: &[Duration], percent: usize) -> f64 {
-    sorted.get(sorted.len() * percent / 100).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
 }
