@@ -66,6 +66,8 @@ pub struct BrokerActivity {
     pub latency_bounds: Vec<f64>,
     /// One entry for each log directory. Older brokers report none.
     pub flushes: Vec<FlushCounts>,
+    /// The throughput in bytes per second of a disk that is at its cap, if there is one.
+    pub reached_cap: Option<u64>,
     /// The size of its replicas of the topics that this round has read.
     pub on_disk: u64,
 }
@@ -301,6 +303,7 @@ fn broker_activity(entry: &Entry, on_disk: u64) -> Option<BrokerActivity> {
         latencies: Counters { origin, values: latencies },
         latency_bounds,
         flushes: flushes.split(',').filter_map(flush).collect(),
+        reached_cap: value("reached_cap").filter(|cap| *cap > 0),
         on_disk,
     })
 }
@@ -348,7 +351,10 @@ mod tests {
             (broker.latencies.values, broker.latency_bounds),
             (vec![900, 3, 0], vec![0.001, f64::INFINITY])
         );
-        assert_eq!(broker.flushes, []);
+        assert_eq!((broker.flushes, broker.reached_cap), (vec![], None));
+        let reached_cap =
+            |cap| broker_activity(&entry(&format!("{value} reached_cap={cap}")), 0).unwrap().reached_cap;
+        assert_eq!([0, 900].map(reached_cap), [None, Some(900)]);
         let broker = broker_activity(&entry(&format!("{value} flushes=0:0,2:700")), 0).unwrap();
         assert_eq!(broker.flushes, [FlushCounts::default(), FlushCounts { count: 2, micros: 700 }]);
     }

@@ -20,7 +20,7 @@ use klamm_types::{AlarmCode, BrokerId, Timestamp};
 
 pub use facts::{BrokerFacts, Facts, Missing};
 pub use remedy::{AWAIT_HEALTH, Remedy, Step};
-pub use syncs::SyncBound;
+pub use syncs::{DiskLimits, SyncBound};
 
 /// The page of the manual that has a section for each code.
 pub const MANUAL_PAGE: &str = "docs/operate/findings.md";

@@ -10,3 +10,4 @@ pub(crate) mod parallel;
 pub(crate) mod partition_dir;
 pub(crate) mod room;
 pub(crate) mod sync_step;
+pub(crate) mod throughput;

@@ -16,6 +16,7 @@ pub(crate) mod journal;
 mod log_start;
 pub(crate) mod queues;
 pub(crate) mod state;
+mod topic_turns;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -60,13 +61,13 @@ impl Log {
         Ok(is_cut)
     }
 
-    /// By how many bytes the unsynced records exceed what one flush covers. This also updates the directory's total.
+    /// By how many bytes the unsynced records exceed what a log may have on this disk. This also updates the directory's total.
     pub fn backlog_bytes(&self) -> u64 {
         let dir = self.log_dir();
         let unflushed = self.flush.lock();
         let active = self.active_segment();
         let segments = unflushed.sealed.iter().chain([&active]).filter(|_| !self.dir.is_deleted());
-        let bytes = backlog::bytes_in(segments, &dir.sync_step);
+        let bytes = backlog::bytes_in(segments, dir);
         backlog::Counted::set(&mut self.flush.backlog.lock(), bytes, &dir.backlog);
         bytes
     }
@@ -199,7 +200,7 @@ impl<'a> LogFlusher<'a> {
     /// Also returns the state after that flush. `None` if the flush is too large for the journal, or must
     /// sync other files too.
     pub(crate) fn journal_range(&self) -> Option<(Arc<Segment>, u64, FlushedTail)> {
-        let limits = *self.flush.journal.read().as_ref()?.limits();
+        let journal = self.flush.journal.read().clone()?;
         let unflushed = self.flush.lock();
         let active = self.active_segment();
         // Read the size under the lock that a roll takes, so that a concurrent roll cannot be missed.
@@ -210,8 +211,7 @@ impl<'a> LogFlusher<'a> {
             return None;
         }
         let tail = self.flush.tail.lock().filter(|tail| tail.base_offset == active.base_offset())?;
-        let is_small = size.checked_sub(tail.flushed_bytes)? <= limits.flush_bytes_max
-            && size / limits.unsynced_bytes_max == tail.synced_bytes / limits.unsynced_bytes_max;
+        let is_small = journal.takes(self.dir.partition.partition, &tail, size);
         is_small.then_some((active, tail.flushed_bytes, FlushedTail { flushed_bytes: size, ..tail }))
     }
 

@@ -229,6 +229,11 @@ impl LogManager {
         self.dirs.iter().map(|managed| (managed.dir.path(), managed.flusher.queue().durations()))
     }
 
+    /// [`LogDir::reached_throughput_cap`] of each directory.
+    pub fn reached_throughput_caps(&self) -> impl Iterator<Item = Option<u64>> {
+        self.dirs.iter().map(|managed| managed.dir.reached_throughput_cap())
+    }
+
     /// Makes the log of a new partition, in the directory in service that has the fewest.
     ///
     /// # Errors

@@ -11,8 +11,8 @@ use klamm_types::AlarmCode;
 use crate::manual::advice::{messages, sources};
 use crate::manual::pages::Page;
 
-/// These look like codes of findings, but are a note, and reasons for a blocked move or a failed mirror.
-const NO_FINDINGS: [&str; 4] = ["sync-bound", "no-target", "no-room", "source-behind"];
+/// These look like codes of findings, but are notes, and reasons for a blocked move or a failed mirror.
+const NO_FINDINGS: [&str; 5] = ["sync-bound", "volume-bound", "no-target", "no-room", "source-behind"];
 
 fn strings(line: &str) -> Vec<String> {
     line.split('"').skip(1).step_by(2).map(str::to_owned).collect()

@@ -187,6 +187,11 @@ impl LogDirs {
         self.manager.flush_durations()
     }
 
+    /// The measured throughput of each directory's disk in bytes per second, while it is the limit.
+    pub fn reached_throughput_caps(&self) -> impl Iterator<Item = Option<u64>> {
+        self.manager.reached_throughput_caps()
+    }
+
     /// Waits until the state of the directories differs from `known`, and returns it.
     pub async fn changed_from(&self, known: &[LogDirStatus]) -> Vec<LogDirStatus> {
         let mut statuses = self.statuses.subscribe();

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_client::why::{Facts, Finding, MANUAL_PAGE, Remedy, Severity, Step, SyncBound};
+use klamm_client::why::{DiskLimits, Facts, Finding, MANUAL_PAGE, Remedy, Severity, Step};
 use klamm_client::{Admin, ClusterVersions, TopicView};
 use klamm_types::{AlarmCode, BrokerId, RebalanceHistory, TopicName, TopicPartition};
 use serde::Serialize;
@@ -144,7 +144,7 @@ async fn explain(admin: Admin, args: &WhyArgs, stdout: &mut impl Write) -> Resul
     let topics: Vec<_> = admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
     let find = |name: &TopicName| topics.iter().find(|topic| topic.name == name.as_str());
     // The watch runs beside the search for findings, so that it does not add to the command's time limit.
-    let watch = SyncBound::watch(admin.cluster().apart());
+    let watch = DiskLimits::watch(admin.cluster().apart());
     let may_note =
         matches!(args.format.format(), Format::Table) && !matches!(args.subject, Some(Subject::Group(_)));
     let watching = may_note.then(|| tokio::spawn(watch));
@@ -186,12 +186,13 @@ async fn explain(admin: Admin, args: &WhyArgs, stdout: &mut impl Write) -> Resul
         Format::Table if findings.is_empty() => {
             writeln!(stdout, "nothing is wrong with {name}")?;
             say_unchecked(args.subject.as_ref());
-            let mut bounds = match watching {
+            let mut limits = match watching {
                 Some(watching) => watching.await.unwrap_or_default(),
-                None => Vec::new(),
+                None => DiskLimits::default(),
             };
-            bounds.retain(|bound| args.subject.as_ref().is_none_or(|one| one.is_on(bound.broker, &topics)));
-            syncs::print(&bounds, stdout)?;
+            limits
+                .retain_brokers(|broker| args.subject.as_ref().is_none_or(|one| one.is_on(broker, &topics)));
+            syncs::print(&limits, stdout)?;
         }
         Format::Table => findings.iter().try_for_each(|finding| print(finding, stdout))?,
     }

@@ -1,4 +1,4 @@
-//! Notices that the syncs of a disk limit the rate of producers. That is no fault, so it is not a finding.
+//! Notices that the syncs or the throughput of a disk limit the rate of producers. That is no fault, so it is not a finding.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,6 +24,15 @@ const REPLICAS: u64 = 3;
 
 type Reading = BTreeMap<BrokerId, BrokerActivity>;
 
+/// The disks that limit producers.
+#[derive(Debug, Default, PartialEq)]
+pub struct DiskLimits {
+    /// The brokers with a disk at its throughput cap, which is given in bytes per second.
+    pub caps: BTreeMap<BrokerId, u64>,
+    /// This leaves out the brokers in `caps`, whose syncs are slow for that reason.
+    pub syncs: Vec<SyncBound>,
+}
+
 /// A broker whose disk is busy with small flushes, for which producers wait.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SyncBound {
@@ -36,12 +45,12 @@ pub struct SyncBound {
     pub write_time: Duration,
 }
 
-impl SyncBound {
-    /// The name of its section in the manual.
-    pub const CODE: &str = "sync-bound";
+impl DiskLimits {
+    /// The name of the section about `caps` in the manual.
+    pub const CAP_CODE: &str = "volume-bound";
 
     /// Watches the brokers for a moment. Returns nothing if one of them is late, or if the counters are denied.
-    pub async fn watch(cluster: Cluster) -> Vec<Self> {
+    pub async fn watch(cluster: Cluster) -> Self {
         let watched = async {
             // The reader takes the brokers from the last metadata.
             cluster.metadata(Some(&[])).await.ok()?;
@@ -55,6 +64,24 @@ impl SyncBound {
         };
         timeout(PATIENCE, watched).await.ok().flatten().unwrap_or_default()
     }
+
+    fn between(before: &Reading, after: &Reading, elapsed: Duration) -> Self {
+        let caps: BTreeMap<_, _> =
+            after.iter().filter_map(|(id, broker)| Some((*id, broker.reached_cap?))).collect();
+        let mut syncs = SyncBound::between(before, after, elapsed);
+        syncs.retain(|bound| !caps.contains_key(&bound.broker));
+        Self { caps, syncs }
+    }
+
+    pub fn retain_brokers(&mut self, is_wanted: impl Fn(BrokerId) -> bool) {
+        self.caps.retain(|broker, _| is_wanted(*broker));
+        self.syncs.retain(|bound| is_wanted(bound.broker));
+    }
+}
+
+impl SyncBound {
+    /// The name of its section in the manual.
+    pub const CODE: &str = "sync-bound";
 
     fn between(before: &Reading, after: &Reading, elapsed: Duration) -> Vec<Self> {
         let pairs: Vec<_> = after
@@ -112,6 +139,7 @@ mod tests {
                 FlushCounts::default(),
                 FlushCounts { count: flushes.0, micros: flushes.0 * flushes.1 },
             ],
+            reached_cap: None,
             on_disk: 0,
         }
     }
@@ -126,6 +154,17 @@ mod tests {
     fn the_slow_disk_of_a_follower_is_named() {
         let leader = broker((700, 7_000), 10 << 20, (700, 300));
         assert_eq!(bound(&[leader, broker((0, 0), 0, (280, 3_400))]), [2]);
+    }
+
+    #[test]
+    fn a_disk_at_its_cap_is_not_blamed_for_its_syncs() {
+        let busy = broker((700, 7_000), 10 << 20, (280, 3_400));
+        let capped = BrokerActivity { reached_cap: Some(25 << 20), ..busy.clone() };
+        let after = Reading::from([(BrokerId(1), capped), (BrokerId(2), busy)]);
+        let before = after.keys().map(|id| (*id, broker((0, 0), 0, (0, 0)))).collect();
+        let limits = DiskLimits::between(&before, &after, Duration::from_secs(1));
+        assert_eq!(limits.caps, BTreeMap::from([(BrokerId(1), 25 << 20)]));
+        assert_eq!(limits.syncs.iter().map(|bound| bound.broker).collect::<Vec<_>>(), [BrokerId(2)]);
     }
 
     #[test]

@@ -245,6 +245,7 @@ mod tests {
                     latencies: counters(&counts),
                     latency_bounds: vec![0.25, 2.0, f64::INFINITY],
                     flushes: Vec::new(),
+                    reached_cap: None,
                     on_disk: 0,
                 };
                 round.add_broker(store.recorder(Subject::Broker(id), second * 1000).unwrap(), Some(activity));

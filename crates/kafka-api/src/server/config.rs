@@ -48,7 +48,7 @@ pub struct SocketServerConfig {
     /// accepted. From 1; 4,096 by default, where Kafka has 50.
     pub listen_backlog: u32,
     /// Ours: how many requests of one connection are handled at a time. Further ones stay in the socket. From 1 to
-    /// 1,000; 64 by default.
+    /// 1,000; 256 by default.
     pub requests_in_flight_max: usize,
     /// Ours: how many bytes of one connection's responses may wait for the client to read them. At the limit, no
     /// further request of the connection is read. A single response may exceed it. From 1; 8,388,608 by default.
@@ -91,7 +91,7 @@ impl Default for SocketServerConfig {
             login_failure_rate_per_ip_max: 100,
             queued_request_bytes_max: 512 << 20,
             listen_backlog: 4_096,
-            requests_in_flight_max: 64,
+            requests_in_flight_max: 256,
             responses_queued_bytes_max: 8 << 20,
             request_read_timeout_ms: 30_000,
             response_write_timeout_ms: 600_000,

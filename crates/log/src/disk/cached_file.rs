@@ -106,6 +106,7 @@ impl CachedFile {
 
     /// Like [`mark_written`](Self::mark_written), for new bytes at the end of the file.
     pub(crate) fn mark_appended(self: &Arc<Self>, file: &Arc<dyn LogFile>, bytes: Range<u64>) {
+        self.dir.log_dir().throughput.on_appended(bytes.end - bytes.start);
         let mut state = self.lock();
         let continues = state.dirty && state.appended.end == bytes.start;
         state.appended = if continues { state.appended.start..bytes.end } else { bytes };
@@ -170,7 +171,7 @@ impl CachedFile {
         let end = self.unsynced().end;
         loop {
             let left = self.unsynced();
-            if step.backlog(left.end - left.start) == 0 {
+            if step.covers(left.end - left.start) {
                 return self.sync_up_to(None);
             }
             let len = left.start + step.bytes();
@@ -200,10 +201,11 @@ impl CachedFile {
         let bytes = state.appended.start - start;
         drop(state);
         let dir = self.dir.log_dir();
-        let synced = dir.sync_step.measure(bytes, || match len {
+        let (synced, timed) = dir.throughput.measure(bytes, || match len {
             Some(len) => handle.sync_prefix(len),
             None => sync(handle.as_ref()),
         });
+        dir.sync_step.on_synced(&timed);
         dir.fail_on_error(synced.describe("sync", &path))
     }
 

@@ -17,6 +17,7 @@ use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
 use crate::disk::room::Room;
 use crate::disk::sync_step::SyncStep;
+use crate::disk::throughput::Throughput;
 use crate::error::{Describe as _, DirOffline, LogError, StorageError};
 
 /// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may
@@ -56,6 +57,7 @@ pub struct LogDir {
     /// The memory that the copies of its logs' recent appends take, in bytes.
     pub(crate) recent_memory: Arc<AtomicUsize>,
     pub(crate) sync_step: SyncStep,
+    pub(crate) throughput: Throughput,
     /// The sum of its logs' backlogs.
     pub(crate) backlog: Arc<AtomicU64>,
     /// Keeps some space free of records, if set.
@@ -106,6 +108,7 @@ impl LogDir {
             recent_memory: Arc::default(),
             new_strays: Mutex::default(),
             sync_step: SyncStep::default(),
+            throughput: Throughput::default(),
             backlog: Arc::default(),
             room,
         }
@@ -114,6 +117,11 @@ impl LogDir {
     /// The sum of what [`Log::backlog_bytes`](crate::Log::backlog_bytes) has last returned for each log.
     pub fn backlog_bytes(&self) -> u64 {
         self.backlog.load(Ordering::Relaxed)
+    }
+
+    /// The disk's measured throughput in bytes per second, while it is the limit.
+    pub fn reached_throughput_cap(&self) -> Option<u64> {
+        self.throughput.reached_cap()
     }
 
     /// Makes the next append check the free space again, since it may have changed.

@@ -1,10 +1,12 @@
 //! How many bytes one fsync may write.
 //!
-//! Every other fsync on a disk queues behind a large one. So a *backlog*, which is more than two steps of unsynced
-//! bytes in one log, is synced one step at a time. The size of a step follows the speed of the disk.
+//! Every other fsync on a disk queues behind a large one. So a log with more than two *steps* of unsynced bytes is
+//! synced one step at a time. The size of a step follows the speed of the disk.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use crate::disk::throughput::TimedSync;
 
 /// Small flushes through the journal leave less than this unsynced, so they never make a backlog.
 const BYTES_MIN: u64 = 512 << 10;
@@ -12,11 +14,14 @@ const BYTES_MIN: u64 = 512 << 10;
 const BYTES_MAX: u64 = 8 << 20;
 /// A step aims to add between half of this and all of it to the latency of its disk.
 const DURATION_MAX: Duration = Duration::from_millis(150);
+/// A log's share is what the disk writes in a second, divided by this number. 16 logs are synced at a time.
+const CAP_PART: u64 = 100;
 
 #[derive(Debug)]
 pub(crate) struct SyncStep {
     bytes: AtomicU64,
-    /// How long even the smallest step takes, if that is too long for it to grow. Smaller steps would not help such a disk.
+    /// How long even a small fsync takes with no other beside it, if that is too long for a step to grow.
+    /// Smaller steps would not help such a disk.
     latency_micros: AtomicU64,
 }
 
@@ -31,29 +36,28 @@ impl SyncStep {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// How many of these bytes are a backlog.
-    pub(crate) fn backlog(&self, unsynced_bytes: u64) -> u64 {
-        unsynced_bytes.saturating_sub(2 * self.bytes())
+    /// Whether one fsync may write this much.
+    pub(crate) fn covers(&self, bytes: u64) -> bool {
+        bytes <= 2 * self.bytes()
     }
 
-    /// Runs an fsync of this many bytes, and learns from its duration.
-    #[expect(clippy::disallowed_methods, reason = "it measures the disk")]
-    pub(crate) fn measure<T>(&self, bytes: u64, sync: impl FnOnce() -> T) -> T {
-        if bytes < BYTES_MIN {
-            return sync();
-        }
-        let begun = Instant::now();
-        let result = sync();
-        self.on_synced(bytes, begun.elapsed());
-        result
+    /// How many of a log's unsynced bytes are a *backlog*: those beyond two steps, or beyond the log's share of the
+    /// disk's throughput `cap`, if that is known. A burst over many logs is thus a backlog too.
+    pub(crate) fn backlog(&self, unsynced_bytes: u64, cap: Option<u64>) -> u64 {
+        let share = cap.map_or(u64::MAX, |cap| (cap / CAP_PART).max(BYTES_MIN));
+        unsynced_bytes.saturating_sub(share.min(2 * self.bytes()))
     }
 
-    fn on_synced(&self, bytes: u64, took: Duration) {
+    pub(crate) fn on_synced(&self, &TimedSync { bytes, took, was_alone }: &TimedSync) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        if self.bytes() == BYTES_MIN && bytes <= 4 * BYTES_MIN && took >= DURATION_MAX / 2 {
+        let is_smallest = bytes < BYTES_MIN || (self.bytes() == BYTES_MIN && bytes <= 4 * BYTES_MIN);
+        if was_alone && is_smallest && took >= DURATION_MAX / 2 {
             self.latency_micros.store(micros, Ordering::Relaxed);
         }
         let latency = self.latency_micros.fetch_min(micros, Ordering::Relaxed);
+        if bytes < BYTES_MIN {
+            return;
+        }
         let added = Duration::from_micros(micros.saturating_sub(latency));
         if added > DURATION_MAX {
             self.bytes.fetch_min((bytes / 2).max(BYTES_MIN), Ordering::Relaxed);
@@ -73,12 +77,37 @@ mod tests {
         let settled_at = |(mib_per_second, latency_ms): (u64, u64)| {
             for _ in 0..10 {
                 let micros = latency_ms * 1_000 + step.bytes() / mib_per_second;
-                step.on_synced(step.bytes(), Duration::from_micros(micros));
+                step.on_synced(&TimedSync {
+                    bytes: step.bytes(),
+                    took: Duration::from_micros(micros),
+                    was_alone: true,
+                });
             }
             step.bytes()
         };
         assert_eq!([(1_000, 0), (20, 0), (80, 0)].map(settled_at), [BYTES_MAX, 2 << 20, BYTES_MAX]);
         assert_eq!([(1_000, 100), (1_000, 900)].map(settled_at), [BYTES_MAX; 2], "latency is not bandwidth");
         assert!(settled_at((1, 0)) <= 2 * BYTES_MIN);
+    }
+
+    #[test]
+    fn a_wait_behind_other_fsyncs_is_not_taken_for_latency() {
+        let step = SyncStep::default();
+        for _ in 0..10 {
+            step.on_synced(&TimedSync {
+                bytes: step.bytes(),
+                took: Duration::from_millis(600),
+                was_alone: false,
+            });
+        }
+        assert_eq!(step.bytes(), BYTES_MIN);
+    }
+
+    #[test]
+    fn a_log_has_a_backlog_sooner_on_a_disk_with_a_low_cap() {
+        let step = SyncStep { bytes: AtomicU64::new(2 << 20), ..SyncStep::default() };
+        let backlogs =
+            [None, Some(1_000 << 20), Some(100 << 20), Some(1 << 20)].map(|cap| step.backlog(5 << 20, cap));
+        assert_eq!(backlogs, [1 << 20, 1 << 20, 4 << 20, (5 << 20) - BYTES_MIN]);
     }
 }

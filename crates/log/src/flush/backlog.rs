@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use klamm_types::Offset;
 
+use crate::disk::log_dir::LogDir;
 use crate::disk::sync_step::SyncStep;
 use crate::segment::Segment;
 
@@ -43,8 +44,12 @@ pub(super) struct Cut {
 }
 
 /// The backlog in the unflushed `segments` of one log.
-pub(super) fn bytes_in<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>, step: &SyncStep) -> u64 {
-    step.backlog(segments.map(|segment| segment.log().unsynced()).map(|bytes| bytes.end - bytes.start).sum())
+pub(super) fn bytes_in<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>, dir: &LogDir) -> u64 {
+    dir.sync_step.backlog(unsynced_bytes(segments), dir.throughput.cap())
+}
+
+fn unsynced_bytes<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>) -> u64 {
+    segments.map(|segment| segment.log().unsynced()).map(|bytes| bytes.end - bytes.start).sum()
 }
 
 /// Returns `None` if the flush should cover all unflushed `segments`.
@@ -52,7 +57,7 @@ pub(super) fn find_cut<'a>(
     segments: impl Iterator<Item = &'a Arc<Segment>> + Clone,
     step: &SyncStep,
 ) -> Option<Cut> {
-    if bytes_in(segments.clone(), step) == 0 {
+    if step.covers(unsynced_bytes(segments.clone())) {
         return None;
     }
     let mut room = step.bytes();

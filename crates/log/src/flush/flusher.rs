@@ -145,16 +145,12 @@ impl FlushQueue {
     /// second thread and could not use the journal: under steady load a log would never return to it.
     fn enqueue(&self, log: Arc<Log>) -> &Condvar {
         let is_small = log.flusher().journal_range().is_some();
-        let has_backlog = !is_small && log.backlog_bytes() > 0;
         let mut state = self.lock();
         if is_small && state.uses_journal {
             state.small_flushes.push(log);
             &self.0.wake_journal
-        } else if has_backlog {
-            state.backlogs.push_back(log);
-            &self.0.wake
         } else {
-            state.flushes.push_back(log);
+            state.flushes.push(log.partition().topic.clone(), log);
             &self.0.wake
         }
     }
@@ -270,7 +266,7 @@ impl FlushQueue {
     /// Passes flushes on to the threads that sync the logs' own files.
     fn flush_directly(&self, logs: impl Iterator<Item = Arc<Log>>) {
         for log in logs {
-            self.lock().flushes.push_back(log);
+            self.lock().flushes.push(log.partition().topic.clone(), log);
             self.0.wake.notify_one();
         }
     }
@@ -309,6 +305,11 @@ impl FlushQueue {
             // are woken.
             let dir = log.log_dir();
             let done = match task {
+                // This is decided only now, because a log grows while it is in the queue.
+                Task::Flush if log.backlog_bytes() > 0 => {
+                    self.lock().backlogs.push(log.partition().topic.clone(), log);
+                    continue;
+                }
                 Task::Flush | Task::FlushBacklog => {
                     log.flush.start_requested();
                     let is_cut = self.measured(|| succeeds(dir, || log.flush_step())).0;
@@ -417,12 +418,12 @@ fn now() -> Instant {
 fn next_flush(state: &mut State<Log>) -> Option<(Arc<Log>, Task)> {
     let threads_max = if state.flushes.is_empty() { BACKLOG_THREADS_MAX } else { 1 };
     if state.backlog_threads < threads_max
-        && let Some(log) = state.backlogs.pop_front()
+        && let Some(log) = state.backlogs.pop()
     {
         state.backlog_threads += 1;
         return Some((log, Task::FlushBacklog));
     }
-    state.flushes.pop_front().map(|log| (log, Task::Flush))
+    state.flushes.pop().map(|log| (log, Task::Flush))
 }
 
 fn are_log_starts_due(state: &mut State<Log>) -> bool {

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use klamm_types::mutant;
+use klamm_types::{PartitionId, mutant};
 use parking_lot::Mutex;
 
 use self::format::{Laps, Salt};
@@ -35,6 +35,7 @@ use crate::disk::fs::{LogFile, OpenMode, replace_file, write_all_at};
 use crate::disk::log_dir::LogDir;
 use crate::disk::parallel::in_parallel;
 use crate::error::{Describe as _, LogError, StorageError};
+use crate::flush::state::FlushedTail;
 
 pub(crate) use format::{Entry, Frame};
 pub use reclaim::OldFrames;
@@ -58,6 +59,9 @@ const SYNC_THREADS: usize = 8;
 /// How often a write that waits for the journal checks whether a reset has begun.
 const RESET_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
+/// Near the disk's cap, a larger flush syncs its segment. That costs the file system about this many extra bytes.
+const FLUSH_BYTES_NEAR_CAP: u64 = 8 << 10;
+
 /// Decides which flushes use the journal. It writes their bytes twice, which pays only for small ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JournalLimits {
@@ -68,8 +72,7 @@ pub struct JournalLimits {
     pub grown_bytes_max: u64,
     /// A larger flush syncs its segment. The default has room for five of the clients' default batches.
     pub flush_bytes_max: u64,
-    /// A segment is synced whenever its size passes a multiple of this, which keeps the sync short, and a reset too.
-    /// The replicas of a partition thus sync at the same time, so that a producer waits once and not for each.
+    /// A segment is synced each time it has grown by this much, which keeps the sync short, and a reset too.
     pub unsynced_bytes_max: u64,
 }
 
@@ -202,6 +205,20 @@ impl Journal {
         &self.dir
     }
 
+    /// Whether the journal takes the flush that extends a segment of `partition` from `tail` to `size` bytes.
+    pub(crate) fn takes(&self, partition: PartitionId, tail: &FlushedTail, size: u64) -> bool {
+        let JournalLimits { mut flush_bytes_max, unsynced_bytes_max, .. } = self.limits;
+        if self.dir.throughput.is_near_cap() {
+            flush_bytes_max = flush_bytes_max.min(FLUSH_BYTES_NEAR_CAP);
+        }
+        // The replicas of a partition sync at the same sizes, so that a producer waits once and not for each. Partitions
+        // that grow alike sync at different ones (Fibonacci hashing), or they would all wait for the disk together.
+        let shift = u64::from(partition.0.cast_unsigned()) * (unsynced_bytes_max * 618 / 1_000);
+        let stretch = |position: u64| (position + shift) / unsynced_bytes_max;
+        size.checked_sub(tail.flushed_bytes).is_some_and(|len| len <= flush_bytes_max)
+            && stretch(size) == stretch(tail.synced_bytes)
+    }
+
     pub(crate) fn limits(&self) -> &JournalLimits {
         &self.limits
     }
@@ -269,7 +286,7 @@ impl Journal {
         }
         let written = write_all_at(file.handle.as_ref(), bytes, position).describe("write", &self.path);
         written.inspect_err(|_| file.stale_end = file.stale_end.max(end))?;
-        self.sync(file.handle.as_ref())?;
+        self.dir.throughput.measure(end - position, || self.sync(file.handle.as_ref())).0?;
         file.laps.current.end = end;
         Ok(WriteOutcome::Durable)
     }

@@ -12,6 +12,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::flush::chore_pace::ChorePace;
 use crate::flush::journal::{Journal, OldFrames};
+use crate::flush::topic_turns::TopicTurns;
 
 /// The queues of one flusher, and the signals that wake its threads.
 pub(crate) struct Queues<L> {
@@ -27,13 +28,13 @@ pub(crate) struct Queues<L> {
 }
 
 pub(super) struct State<L> {
-    /// Flushes that a client waits for, in the order of requests; each log at most once.
-    pub(super) flushes: VecDeque<Arc<L>>,
+    /// Flushes that a client waits for; each log at most once.
+    pub(super) flushes: TopicTurns<Arc<L>>,
     /// Requested flushes that are small enough for the journal, the file through which many logs share one
     /// sync.
     pub(super) small_flushes: Vec<Arc<L>>,
     /// Flushes of logs with a backlog. They take turns, one step each.
-    pub(super) backlogs: VecDeque<Arc<L>>,
+    pub(super) backlogs: TopicTurns<Arc<L>>,
     /// How many threads work on a backlog.
     pub(super) backlog_threads: usize,
     /// How often the journal's thread, and any other thread, has taken flushes.
@@ -80,9 +81,9 @@ pub(crate) enum Task {
 impl<L> Default for Queues<L> {
     fn default() -> Self {
         let state = State {
-            flushes: VecDeque::new(),
+            flushes: TopicTurns::default(),
             small_flushes: Vec::new(),
-            backlogs: VecDeque::new(),
+            backlogs: TopicTurns::default(),
             backlog_threads: 0,
             journal_turns: 0,
             turns: 0,

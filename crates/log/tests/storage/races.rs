@@ -3,6 +3,7 @@
 
 mod backlog;
 mod bed;
+mod capped;
 mod flushing;
 mod full_disk;
 mod hooked_fs;

@@ -1,14 +1,39 @@
-//! The note of `klamm why` that syncs limit the rate of producers.
+//! The notes of `klamm why` that the syncs or the throughput of disks limit the rate of producers.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use klamm_client::why::{MANUAL_PAGE, SyncBound};
+use klamm_client::why::{DiskLimits, MANUAL_PAGE, SyncBound};
+use klamm_types::BrokerId;
 
 const ADVICE: &str = "put more into each sync, with a larger batch.size and linger.ms or with more partitions; or \
                       use disks that sync faster. Topics with write.caching=true do not wait, but a power cut may \
                       lose their newest records";
+const CAP_ADVICE: &str = "provision more throughput for the volumes, add volumes or brokers, or compress in the \
+                          producers. Also check the limit of the virtual machine, which all its volumes share";
 
-pub(super) fn print(bounds: &[SyncBound], out: &mut impl Write) -> io::Result<()> {
+pub(super) fn print(limits: &DiskLimits, out: &mut impl Write) -> io::Result<()> {
+    print_caps(&limits.caps, out)?;
+    print_syncs(&limits.syncs, out)
+}
+
+fn print_caps(caps: &BTreeMap<BrokerId, u64>, out: &mut impl Write) -> io::Result<()> {
+    if caps.is_empty() {
+        return Ok(());
+    }
+    writeln!(out, "note: volume throughput limits how fast producers can write")?;
+    for (broker, cap) in caps {
+        let mib = *cap as f64 / f64::from(1 << 20);
+        writeln!(
+            out,
+            "  evidence  broker {broker} has a saturated volume, which writes about {mib:.0} MiB/s"
+        )?;
+    }
+    writeln!(out, "  advice    {CAP_ADVICE}")?;
+    writeln!(out, "  manual    {MANUAL_PAGE}#{}", DiskLimits::CAP_CODE)
+}
+
+fn print_syncs(bounds: &[SyncBound], out: &mut impl Write) -> io::Result<()> {
     let Some(first) = bounds.first() else { return Ok(()) };
     let write_ms = first.write_time.as_secs_f64() * 1000.0;
     writeln!(

@@ -67,7 +67,8 @@ impl Traffic {
     }
 
     /// `produce_buckets` has `BOUND:COUNT` for each bucket, with the upper bound in seconds. `flushes` has
-    /// `COUNT:MICROSECONDS` for each log directory.
+    /// `COUNT:MICROSECONDS` for each log directory. `reached_cap` is the lowest throughput, in bytes per second, of the disks
+    /// that are at their cap, or 0.
     fn of_broker(&self) -> String {
         let metrics = self.plane.replicas.metrics();
         let durations = self.produce_durations.counts();
@@ -75,8 +76,11 @@ impl Traffic {
             durations.buckets.iter().map(|(bound, count)| format!("{bound}:{count}")).collect();
         let flushes = self.plane.replicas.log_dirs().flush_durations();
         let flushes: Vec<_> = flushes.map(|(_, one)| format!("{}:{:.0}", one.count, one.sum * 1e6)).collect();
+        let reached_cap =
+            self.plane.replicas.log_dirs().reached_throughput_caps().flatten().min().unwrap_or(0);
         format!(
-            "records_in={} bytes_in={} bytes_out={} produce_micros={:.0} produce_buckets={} flushes={}",
+            "records_in={} bytes_in={} bytes_out={} produce_micros={:.0} produce_buckets={} flushes={} \
+             reached_cap={reached_cap}",
             metrics.records_in.get(),
             metrics.bytes_in.get(),
             metrics.bytes_out.get(),

@@ -1,0 +1,172 @@
+//! Estimates a disk's throughput *cap*, and decides whether the appends are near it.
+//!
+//! A disk shows its cap only while it is saturated with large writes. The estimate is kept afterwards, because the
+//! journal would otherwise saturate the disk again as soon as it had caught up.
+
+use std::time::Duration;
+
+/// A disk is saturated if it syncs for this percentage of a period ...
+const BUSY_PERCENT_MIN: u32 = 90;
+/// ... and the mean fsync is this slow. Group commit keeps any disk busy, but with quick fsyncs.
+const SYNC_TIME_MIN: Duration = Duration::from_millis(50);
+/// Smaller fsyncs may be slow for lack of IOPS, which the journal saves.
+const SYNC_BYTES_MIN: u64 = 128 << 10;
+/// The estimate is a moving average over this many periods. It falls slowly, since it does not see the bytes that the
+/// kernel writes back by itself.
+const PERIODS_UP: u64 = 4;
+const PERIODS_DOWN: u64 = 64;
+/// Appends at this percentage of the cap need all of it if they are written twice, with the file system's own writes.
+const NEAR_PERCENT: u64 = 40;
+/// With small fsyncs, the file system's own writes take the rest of the cap.
+const REACHED_PERCENT: u64 = 60;
+/// A disk that writes this percentage of its estimate has recovered from a stall, or was given more throughput.
+const REFUTED_PERCENT: u64 = 150;
+/// A lower estimate may be wrong too, and nothing refutes it while the load stays the same.
+const AGE_MAX: Duration = Duration::from_mins(15);
+
+/// What a directory has done in about a second.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Period {
+    pub(super) length: Duration,
+    /// The time in which at least one fsync was in progress.
+    pub(super) busy_time: Duration,
+    /// The sum of the durations of all fsyncs.
+    pub(super) sync_time: Duration,
+    pub(super) syncs: u32,
+    /// This includes the journal's copies.
+    pub(super) synced_bytes: u64,
+    pub(super) appended_bytes: u64,
+}
+
+impl Period {
+    fn is_busy(&self) -> bool {
+        self.busy_time * 100 >= self.length * BUSY_PERCENT_MIN
+    }
+
+    fn shows_cap(&self) -> bool {
+        self.is_busy()
+            && self.sync_time >= SYNC_TIME_MIN * self.syncs
+            && self.synced_bytes >= SYNC_BYTES_MIN * u64::from(self.syncs)
+    }
+
+    fn per_second(&self, bytes: u64) -> u64 {
+        (bytes as f64 / self.length.as_secs_f64()) as u64
+    }
+
+    fn exceeds(&self, bytes: u64, cap: u64, percent: u64) -> bool {
+        self.per_second(bytes) * 100 > cap * percent
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Cap {
+    /// In bytes per second.
+    estimate: Option<u64>,
+    age: Duration,
+    last: Period,
+}
+
+impl Cap {
+    pub(super) fn on_period(&mut self, period: &Period) {
+        self.last = *period;
+        self.age += period.length;
+        if period.shows_cap() {
+            let synced = period.per_second(period.synced_bytes);
+            let cap = self.estimate.unwrap_or(synced);
+            let periods = if synced > cap { PERIODS_UP } else { PERIODS_DOWN };
+            self.estimate = Some((cap * (periods - 1) + synced) / periods);
+            self.age = Duration::ZERO;
+        } else {
+            self.estimate.take_if(|cap| {
+                self.age > AGE_MAX || period.exceeds(period.synced_bytes, *cap, REFUTED_PERCENT)
+            });
+        }
+    }
+
+    pub(super) fn estimate(&self) -> Option<u64> {
+        self.estimate
+    }
+
+    pub(super) fn is_near(&self) -> bool {
+        self.estimate.is_some_and(|cap| self.last.exceeds(self.last.appended_bytes, cap, NEAR_PERCENT))
+    }
+
+    /// The estimate, if the disk was saturated in the last period.
+    pub(super) fn reached(&self) -> Option<u64> {
+        let last = &self.last;
+        let is_used_up = |cap| last.is_busy() && last.exceeds(last.synced_bytes, cap, REACHED_PERCENT);
+        self.estimate.filter(|cap| last.shows_cap() || is_used_up(*cap))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MB: u64 = 1_000_000;
+
+    /// A second in which `threads` threads have synced without a pause.
+    fn busy(threads: u32, syncs: u32, synced_mb: u64, appended_mb: u64) -> Period {
+        let length = Duration::from_secs(1);
+        Period {
+            length,
+            busy_time: length,
+            sync_time: length * threads,
+            syncs,
+            synced_bytes: synced_mb * MB,
+            appended_bytes: appended_mb * MB,
+        }
+    }
+
+    fn after(periods: impl IntoIterator<Item = Period>) -> Cap {
+        let mut cap = Cap::default();
+        periods.into_iter().for_each(|period| cap.on_period(&period));
+        cap
+    }
+
+    #[test]
+    fn the_journal_gives_way_for_as_long_as_the_load_needs_that() {
+        let mut cap = after([busy(8, 50, 25, 18)]);
+        assert_eq!((cap.is_near(), cap.reached()), (true, Some(25 * MB)));
+        for _ in 0..600 {
+            cap.on_period(&busy(16, 600, 18, 18));
+            assert!(cap.is_near());
+        }
+        cap.on_period(&Period { busy_time: Duration::from_millis(200), ..busy(1, 500, 14, 7) });
+        assert_eq!((cap.is_near(), cap.reached(), cap.estimate()), (false, None, Some(25 * MB)));
+        cap.on_period(&Period { busy_time: Duration::from_millis(800), ..busy(1, 700, 20, 14) });
+        assert_eq!((cap.is_near(), cap.reached()), (true, None), "it need not saturate the disk again");
+    }
+
+    #[test]
+    fn other_limits_are_not_taken_for_a_cap() {
+        for (why, period) in [
+            ("the disk is fast", busy(1, 1_000, 400, 200)),
+            ("it lacks IOPS", busy(16, 200, 6, 5)),
+            ("it has stalled", busy(1, 20, 1, 10)),
+            ("it is often idle", Period { busy_time: Duration::from_millis(500), ..busy(8, 50, 25, 18) }),
+        ] {
+            assert_eq!(after([period; 5]).estimate(), None, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_estimate_does_not_last() {
+        let stall = busy(1, 1, 2, 10);
+        assert!(after([stall]).is_near());
+        assert!(!after([stall, busy(1, 1_000, 10, 10)]).is_near());
+        let same_load = [busy(1, 1_000, 2, 2); 901];
+        assert!(!after([stall].into_iter().chain(same_load)).is_near());
+    }
+
+    #[test]
+    fn the_estimate_follows_the_disk_but_not_a_writeback_by_the_kernel() {
+        let then = |period, seconds| {
+            let periods = [busy(3, 40, 100, 0)].into_iter().chain(std::iter::repeat_n(period, seconds));
+            after(periods).estimate().unwrap() / MB
+        };
+        assert!(then(busy(3, 10, 10, 0), 15) >= 80);
+        assert!(then(busy(3, 40, 25, 0), 300) <= 26);
+        assert!(then(busy(3, 40, 200, 0), 10) >= 190);
+    }
+}
