@@ -32,6 +32,7 @@ pub(crate) struct TimedSync {
 struct State {
     cap: Cap,
     period: Period,
+    quickest_sync: Duration,
     syncs_in_progress: u32,
     /// When `syncs_in_progress` last changed. `period` covers the time until then.
     changed_at: Instant,
@@ -52,8 +53,13 @@ impl State {
 
 impl Default for Throughput {
     fn default() -> Self {
-        let state =
-            State { cap: Cap::default(), period: Period::default(), syncs_in_progress: 0, changed_at: now() };
+        let state = State {
+            cap: Cap::default(),
+            period: Period::default(),
+            quickest_sync: Duration::MAX,
+            syncs_in_progress: 0,
+            changed_at: now(),
+        };
         Self {
             appended_bytes: AtomicU64::new(0),
             cap: AtomicU64::new(0),
@@ -77,21 +83,20 @@ impl Throughput {
         drop(state);
         let result = sync();
         let mut state = self.state.lock();
-        let ended = state.advance();
+        let took = state.advance() - begun;
+        state.quickest_sync = state.quickest_sync.min(took);
         state.syncs_in_progress -= 1;
         state.period.syncs += 1;
         state.period.synced_bytes += bytes;
         if state.period.length >= PERIOD {
             let appended_bytes = self.appended_bytes.swap(0, Ordering::Relaxed);
-            let period = Period { appended_bytes, ..std::mem::take(&mut state.period) };
+            let period =
+                Period { appended_bytes, latency: state.quickest_sync, ..std::mem::take(&mut state.period) };
             state.cap.on_period(&period);
             self.cap.store(state.cap.estimate().unwrap_or(0), Ordering::Relaxed);
             self.is_near_cap.store(state.cap.is_near(), Ordering::Relaxed);
         }
-        (
-            result,
-            TimedSync { bytes, took: ended - begun, was_alone: began_alone && state.syncs_in_progress == 0 },
-        )
+        (result, TimedSync { bytes, took, was_alone: began_alone && state.syncs_in_progress == 0 })
     }
 
     /// The disk's throughput in bytes per second, if it has been saturated lately.

@@ -174,6 +174,12 @@ const ROWS: &[Row] = &[
     replicated("replicated-large", "three replicas, batches of 1 MB", Work::Produce(&produce::LARGE)),
     replicated("replicated-small", "three replicas, batches of 16 KiB", Work::Produce(&produce::SMALL)),
     replicated("replicated-wide", "three replicas, 64 partitions", Work::Produce(&produce::MANY)),
+    replicated("replicated-widest", "three replicas, 600 partitions", Work::Produce(&produce::VERY_MANY)),
+    replicated(
+        "replicated-zstd",
+        "three replicas, compressed logs with acks=1",
+        Work::Produce(&produce::COMPRESSED),
+    ),
     replicated("replicated-single", "three replicas, a record per batch", Work::Produce(&produce::SINGLE)),
     replicated("transactions", "three replicas, transactions of 100 records", Work::Transactions),
     replicated(

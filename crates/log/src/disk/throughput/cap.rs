@@ -9,6 +9,8 @@ use std::time::Duration;
 const BUSY_PERCENT_MIN: u32 = 90;
 /// ... and the mean fsync is this slow. Group commit keeps any disk busy, but with quick fsyncs.
 const SYNC_TIME_MIN: Duration = Duration::from_millis(50);
+/// The mean must also be this many times the quickest fsync so far, or the time is only the disk's latency.
+const LATENCY_FACTOR: u32 = 4;
 /// Smaller fsyncs may be slow for lack of IOPS, which the journal saves.
 const SYNC_BYTES_MIN: u64 = 128 << 10;
 /// The estimate is a moving average over this many periods. It falls slowly, since it does not see the bytes that the
@@ -21,7 +23,7 @@ const NEAR_PERCENT: u64 = 40;
 const REACHED_PERCENT: u64 = 60;
 /// A disk that writes this percentage of its estimate has recovered from a stall, or was given more throughput.
 const REFUTED_PERCENT: u64 = 150;
-/// A lower estimate may be wrong too, and nothing refutes it while the load stays the same.
+/// Nothing refutes a wrong estimate while the load stays the same, so the journal gets another try after this time.
 const AGE_MAX: Duration = Duration::from_mins(15);
 
 /// What a directory has done in about a second.
@@ -33,6 +35,8 @@ pub(super) struct Period {
     /// The sum of the durations of all fsyncs.
     pub(super) sync_time: Duration,
     pub(super) syncs: u32,
+    /// The duration of the quickest fsync, in this period or before it.
+    pub(super) latency: Duration,
     /// This includes the journal's copies.
     pub(super) synced_bytes: u64,
     pub(super) appended_bytes: u64,
@@ -45,7 +49,7 @@ impl Period {
 
     fn shows_cap(&self) -> bool {
         self.is_busy()
-            && self.sync_time >= SYNC_TIME_MIN * self.syncs
+            && self.sync_time >= SYNC_TIME_MIN.max(self.latency * LATENCY_FACTOR) * self.syncs
             && self.synced_bytes >= SYNC_BYTES_MIN * u64::from(self.syncs)
     }
 
@@ -68,18 +72,19 @@ pub(super) struct Cap {
 
 impl Cap {
     pub(super) fn on_period(&mut self, period: &Period) {
-        self.last = *period;
+        let is_refuted =
+            |cap| !period.shows_cap() && period.exceeds(period.synced_bytes, cap, REFUTED_PERCENT);
         self.age += period.length;
-        if period.shows_cap() {
+        let is_old = self.estimate.is_some() && self.age > AGE_MAX;
+        if is_old || self.estimate.is_none_or(is_refuted) {
+            *self = Self::default();
+        }
+        self.last = *period;
+        if period.shows_cap() && !is_old {
             let synced = period.per_second(period.synced_bytes);
             let cap = self.estimate.unwrap_or(synced);
             let periods = if synced > cap { PERIODS_UP } else { PERIODS_DOWN };
             self.estimate = Some((cap * (periods - 1) + synced) / periods);
-            self.age = Duration::ZERO;
-        } else {
-            self.estimate.take_if(|cap| {
-                self.age > AGE_MAX || period.exceeds(period.synced_bytes, *cap, REFUTED_PERCENT)
-            });
         }
     }
 
@@ -113,6 +118,7 @@ mod tests {
             busy_time: length,
             sync_time: length * threads,
             syncs,
+            latency: Duration::from_millis(1),
             synced_bytes: synced_mb * MB,
             appended_bytes: appended_mb * MB,
         }
@@ -144,6 +150,7 @@ mod tests {
             ("the disk is fast", busy(1, 1_000, 400, 200)),
             ("it lacks IOPS", busy(16, 200, 6, 5)),
             ("it has stalled", busy(1, 20, 1, 10)),
+            ("it has a high latency", Period { latency: Duration::from_millis(80), ..busy(1, 10, 20, 10) }),
             ("it is often idle", Period { busy_time: Duration::from_millis(500), ..busy(8, 50, 25, 18) }),
         ] {
             assert_eq!(after([period; 5]).estimate(), None, "{why}");
@@ -155,8 +162,14 @@ mod tests {
         let stall = busy(1, 1, 2, 10);
         assert!(after([stall]).is_near());
         assert!(!after([stall, busy(1, 1_000, 10, 10)]).is_near());
-        let same_load = [busy(1, 1_000, 2, 2); 901];
-        assert!(!after([stall].into_iter().chain(same_load)).is_near());
+        for same_load in [busy(1, 1_000, 2, 2), busy(16, 10, 2, 2)] {
+            let mut cap = after([stall]);
+            let is_retried = (0..901).any(|_| {
+                cap.on_period(&same_load);
+                !cap.is_near()
+            });
+            assert!(is_retried, "{same_load:?}");
+        }
     }
 
     #[test]

@@ -126,6 +126,22 @@ pub(super) const MANY: [Case; 1] = [Case {
     tools: OTHER_TOOLS,
 }];
 
+pub(super) const VERY_MANY: [Case; 1] = [Case {
+    what: "600 partitions, acks=all, batches of 16 KiB, 5 in flight to each partition; bare: one leader",
+    load: Produce { records: 300_000, ..KIB_BATCH },
+    partitions: 600,
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::CACHED],
+    tools: OTHER_TOOLS,
+}];
+
+pub(super) const COMPRESSED: [Case; 1] = [Case {
+    what: "12 partitions, acks=1, zstd batches of 256 KiB of text, 5 in flight to each partition",
+    load: Produce { records: 1_000_000, batch_size: 256 << 10, codec: "zstd", acks: "1", ..MIB_BATCH },
+    partitions: 12,
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA],
+    tools: OTHER_TOOLS,
+}];
+
 pub(super) const SINGLE: [Case; 2] = [
     Case {
         what: "one partition, acks=all, one record of 1 KiB per request, 1 connection with 5 in flight",
