@@ -11,6 +11,7 @@
 
 mod accounts;
 mod applications;
+mod bursts;
 mod campaign;
 mod containers;
 mod dashboard;

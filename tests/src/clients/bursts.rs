@@ -20,6 +20,7 @@ const BATCH_BYTES: usize = 1_000_000;
 const STEADY_BATCH_BYTES: usize = 16_000;
 /// A pause follows each burst, until the accepted bytes are this share of what the cap allows.
 const MEAN_SHARE: f64 = 0.8;
+const DEMOTIONS_METRIC: &str = "klamm_broker_disk_demotions_total";
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// A cluster with two empty topics.
@@ -174,10 +175,9 @@ async fn demotions(admin_endpoints: &[NodeAddress]) -> Result<u32, HarnessError>
     let mut sum = 0;
     for endpoint in admin_endpoints {
         let count = Http::at(endpoint).get("/metrics").await.and_then(|metrics| {
-            let line =
-                metrics.body.lines().find(|line| line.starts_with("klamm_broker_disk_demotions_total"));
-            let count = line.and_then(|line| line.rsplit(' ').next()?.parse::<u32>().ok());
-            count.ok_or_else(|| io::Error::other("the metric is missing"))
+            let lines = metrics.body.lines().filter(|line| line.starts_with(DEMOTIONS_METRIC));
+            let counts = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u32>().ok());
+            counts.reduce(u32::saturating_add).ok_or_else(|| io::Error::other("the metric is missing"))
         });
         sum += count.map_err(HarnessError::io(format!("read the demotions of {endpoint}")))?;
     }

@@ -41,6 +41,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["chaos"], &["stuck_nodes_are_replaced"]),
     },
     Campaign {
+        name: "bursts",
+        what: "bursts with acks=1 above the cap of the volumes cause no failover and no loss",
+        minutes: 5,
+        work: with_nodes(&["chaos"], &["bursts_do_no_harm", "a_volume_"]),
+    },
+    Campaign {
         name: "seeds",
         what: "100,000 simulated clusters",
         minutes: 20,
