@@ -72,6 +72,15 @@ impl Log {
         bytes
     }
 
+    /// Whether the next flush must take turns with those of other backlogs.
+    pub(crate) fn has_bulk_flush(&self) -> bool {
+        self.backlog_bytes() > 0
+            && backlog::is_bulk(
+                self.flush.lock().sealed.iter().chain([&self.active_segment()]),
+                self.log_dir(),
+            )
+    }
+
     pub(crate) fn flusher(&self) -> LogFlusher<'_> {
         LogFlusher::new(self.reader(), &self.flush)
     }

@@ -201,11 +201,11 @@ impl CachedFile {
         let bytes = state.appended.start - start;
         drop(state);
         let dir = self.dir.log_dir();
-        let (synced, timed) = dir.throughput.measure(bytes, || match len {
+        let (synced, took) = dir.throughput.measure(bytes, || match len {
             Some(len) => handle.sync_prefix(len),
             None => sync(handle.as_ref()),
         });
-        dir.sync_step.on_synced(&timed);
+        dir.sync_step.on_synced(bytes, took);
         dir.fail_on_error(synced.describe("sync", &path))
     }
 

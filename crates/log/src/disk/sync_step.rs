@@ -6,8 +6,6 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::disk::throughput::TimedSync;
-
 /// Small flushes through the journal leave less than this unsynced, so they never make a backlog.
 const BYTES_MIN: u64 = 512 << 10;
 /// Bytes that the kernel has already written back make any disk look fast.
@@ -20,8 +18,7 @@ const CAP_PART: u64 = 100;
 #[derive(Debug)]
 pub(crate) struct SyncStep {
     bytes: AtomicU64,
-    /// How long even a small fsync takes with no other beside it, if that is too long for a step to grow.
-    /// Smaller steps would not help such a disk.
+    /// How long even the smallest step takes, if that is too long for it to grow. Smaller steps would not help such a disk.
     latency_micros: AtomicU64,
 }
 
@@ -48,16 +45,16 @@ impl SyncStep {
         unsynced_bytes.saturating_sub(share.min(2 * self.bytes()))
     }
 
-    pub(crate) fn on_synced(&self, &TimedSync { bytes, took, was_alone }: &TimedSync) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let is_smallest = bytes < BYTES_MIN || (self.bytes() == BYTES_MIN && bytes <= 4 * BYTES_MIN);
-        if was_alone && is_smallest && took >= DURATION_MAX / 2 {
-            self.latency_micros.store(micros, Ordering::Relaxed);
-        }
-        let latency = self.latency_micros.fetch_min(micros, Ordering::Relaxed);
+    /// Learns from the duration of an fsync.
+    pub(crate) fn on_synced(&self, bytes: u64, took: Duration) {
         if bytes < BYTES_MIN {
             return;
         }
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        if self.bytes() == BYTES_MIN && bytes <= 4 * BYTES_MIN && took >= DURATION_MAX / 2 {
+            self.latency_micros.store(micros, Ordering::Relaxed);
+        }
+        let latency = self.latency_micros.fetch_min(micros, Ordering::Relaxed);
         let added = Duration::from_micros(micros.saturating_sub(latency));
         if added > DURATION_MAX {
             self.bytes.fetch_min((bytes / 2).max(BYTES_MIN), Ordering::Relaxed);
@@ -77,30 +74,13 @@ mod tests {
         let settled_at = |(mib_per_second, latency_ms): (u64, u64)| {
             for _ in 0..10 {
                 let micros = latency_ms * 1_000 + step.bytes() / mib_per_second;
-                step.on_synced(&TimedSync {
-                    bytes: step.bytes(),
-                    took: Duration::from_micros(micros),
-                    was_alone: true,
-                });
+                step.on_synced(step.bytes(), Duration::from_micros(micros));
             }
             step.bytes()
         };
         assert_eq!([(1_000, 0), (20, 0), (80, 0)].map(settled_at), [BYTES_MAX, 2 << 20, BYTES_MAX]);
         assert_eq!([(1_000, 100), (1_000, 900)].map(settled_at), [BYTES_MAX; 2], "latency is not bandwidth");
         assert!(settled_at((1, 0)) <= 2 * BYTES_MIN);
-    }
-
-    #[test]
-    fn a_wait_behind_other_fsyncs_is_not_taken_for_latency() {
-        let step = SyncStep::default();
-        for _ in 0..10 {
-            step.on_synced(&TimedSync {
-                bytes: step.bytes(),
-                took: Duration::from_millis(600),
-                was_alone: false,
-            });
-        }
-        assert_eq!(step.bytes(), BYTES_MIN);
     }
 
     #[test]

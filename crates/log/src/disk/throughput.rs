@@ -21,13 +21,6 @@ pub(crate) struct Throughput {
     state: Mutex<State>,
 }
 
-pub(crate) struct TimedSync {
-    pub(crate) bytes: u64,
-    pub(crate) took: Duration,
-    /// No other fsync was in progress at its start or at its end.
-    pub(crate) was_alone: bool,
-}
-
 #[derive(Debug)]
 struct State {
     cap: Cap,
@@ -74,11 +67,10 @@ impl Throughput {
         self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Runs an fsync of this many bytes.
-    pub(crate) fn measure<T>(&self, bytes: u64, sync: impl FnOnce() -> T) -> (T, TimedSync) {
+    /// Runs an fsync of this many bytes, and also returns its duration.
+    pub(crate) fn measure<T>(&self, bytes: u64, sync: impl FnOnce() -> T) -> (T, Duration) {
         let mut state = self.state.lock();
         let begun = state.advance();
-        let began_alone = state.syncs_in_progress == 0;
         state.syncs_in_progress += 1;
         drop(state);
         let result = sync();
@@ -96,7 +88,7 @@ impl Throughput {
             self.cap.store(state.cap.estimate().unwrap_or(0), Ordering::Relaxed);
             self.is_near_cap.store(state.cap.is_near(), Ordering::Relaxed);
         }
-        (result, TimedSync { bytes, took, was_alone: began_alone && state.syncs_in_progress == 0 })
+        (result, took)
     }
 
     /// The disk's throughput in bytes per second, if it has been saturated lately.

@@ -11,6 +11,10 @@ use crate::disk::log_dir::LogDir;
 use crate::disk::sync_step::SyncStep;
 use crate::segment::Segment;
 
+/// A smaller backlog in a directory may be only what producers with `acks=all` have in flight. If the disk is slow for its
+/// latency, they need all threads.
+const BURST_BYTES_MIN: u64 = 64 << 20;
+
 /// A log's part in the backlog of its directory, until this is dropped.
 #[derive(Debug)]
 pub(super) struct Counted {
@@ -46,6 +50,12 @@ pub(super) struct Cut {
 /// The backlog in the unflushed `segments` of one log.
 pub(super) fn bytes_in<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>, dir: &LogDir) -> u64 {
     dir.sync_step.backlog(unsynced_bytes(segments), dir.throughput.cap())
+}
+
+/// Whether the flush of `segments` is one of the few large ones that may run at a time: if it needs steps, or if it is
+/// part of a burst over many logs.
+pub(super) fn is_bulk<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>, dir: &LogDir) -> bool {
+    !dir.sync_step.covers(unsynced_bytes(segments)) || dir.backlog_bytes() > BURST_BYTES_MIN
 }
 
 fn unsynced_bytes<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>) -> u64 {

@@ -306,7 +306,7 @@ impl FlushQueue {
             let dir = log.log_dir();
             let done = match task {
                 // This is decided only now, because a log grows while it is in the queue.
-                Task::Flush if log.backlog_bytes() > 0 => {
+                Task::Flush if log.has_bulk_flush() => {
                     self.lock().backlogs.push(log.partition().topic.clone(), log);
                     continue;
                 }
