@@ -22,6 +22,7 @@ mod disks;
 mod effects;
 mod errors;
 mod follower_selection;
+mod held_ack;
 mod inputs;
 mod isolation;
 mod isr_log;

@@ -8,6 +8,7 @@ use klamm_replica::{Acknowledged, Acks, AppendError, AppendId, AppendRequest, Ev
 use klamm_types::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use tokio::sync::oneshot;
 
+use super::held_ack::HeldAck;
 use super::lock::Unavailable;
 use super::step_io::{Records, StepIo};
 use super::waiting_appends::AppendOutcome;
@@ -64,7 +65,7 @@ pub struct PendingAppend(Outcome);
 #[derive(Debug)]
 enum Outcome {
     Known(Result<Appended, AppendFailure>),
-    Awaited { answer: oneshot::Receiver<AppendOutcome>, append_time: Timestamp },
+    Awaited { answer: oneshot::Receiver<AppendOutcome>, append_time: Timestamp, held: Option<Box<HeldAck>> },
 }
 
 impl PendingAppend {
@@ -83,9 +84,16 @@ impl PendingAppend {
     pub async fn done(self) -> Result<Appended, AppendFailure> {
         match self.0 {
             Outcome::Known(outcome) => outcome,
-            Outcome::Awaited { answer, append_time } => {
-                let outcome = answer.await.unwrap_or(Err(AppendError::LogFailed { appended: true }));
-                acknowledged(outcome, append_time)
+            Outcome::Awaited { mut answer, append_time, held } => {
+                let outcome = match held {
+                    None => answer.await,
+                    Some(held) => tokio::select! {
+                        biased;
+                        outcome = &mut answer => outcome,
+                        appended = Box::pin(held.released()) => return Ok(appended),
+                    },
+                };
+                acknowledged(outcome.unwrap_or(Err(AppendError::LogFailed { appended: true })), append_time)
             }
         }
     }
@@ -152,7 +160,7 @@ impl PartitionHandle {
     }
 
     /// Whether another replica may lead next.
-    fn is_leaving(&self, state: &State) -> bool {
+    pub(super) fn is_leaving(&self, state: &State) -> bool {
         state.replica.leader_epoch() < state.successor_epoch
             || self.context.lease.is_retired() && self.role.load().replicas > 1
     }
@@ -206,15 +214,25 @@ impl PartitionHandle {
                 self.rejected(rejection, first_sequence.is_some_and(|first| first.is_expected))
             )),
             (None, Some(outcome)) => Outcome::Known(acknowledged(outcome, append_time)),
-            (None, None) => Outcome::Awaited { answer: self.shared.appends.add(id), append_time },
+            (None, None) => {
+                let held = io.appended.filter(|_| options.acks == Acks::Leader).map(|info| {
+                    let log_start_offset = self.log().log_start_offset();
+                    Box::new(HeldAck {
+                        partition: self.clone(),
+                        epoch: state.replica.leader_epoch(),
+                        appended: Appended { base_offset: info.first_offset, append_time, log_start_offset },
+                        end: info.last_offset.next(),
+                    })
+                });
+                Outcome::Awaited { answer: self.shared.appends.add(id), append_time, held }
+            }
         };
         if let Some(info) = io.appended.filter(|info| !info.is_duplicate) {
             let records = info.first_offset.distance_to(info.last_offset) + 1;
             self.context.metrics.records_in.add(records);
             self.traffic.records_in.add(records);
             if acks == Acks::Leader {
-                state.unreplicated_end = info.last_offset.next();
-                self.context.metrics.unreplicated_acks.add(1);
+                self.note_unreplicated_ack(state, info.last_offset.next());
             }
         }
         outcome

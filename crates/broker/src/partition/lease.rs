@@ -143,7 +143,7 @@ impl SessionLease {
         self.0.is_retired.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_in_doubt(&self, value: bool) {
+    pub fn set_in_doubt(&self, value: bool) {
         self.0.is_in_doubt.store(value, Ordering::Relaxed);
     }
 

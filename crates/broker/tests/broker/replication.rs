@@ -100,6 +100,30 @@ async fn a_handover_waits_for_records_with_acks_1_and_takes_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn acks_1_waits_for_the_followers_only_while_the_leader_is_in_doubt() {
+    let cluster = Cluster::of(&[1, 2]).await;
+    cluster.create_topic(&[1, 2], &[]).await;
+    cluster.append(1, Acks::All, &["a"]).await.unwrap();
+    cluster.network.cut(1);
+    let leader = cluster.partition(1);
+    let lease = &cluster.nodes[&1].lease;
+    lease.set_in_doubt(true);
+    let append = |value| Box::pin(leader.append(batch(&[value]), &options(Acks::Leader)).done());
+    let mut released = append("b");
+    let mut overtaken = append("c");
+    let a_few_checks = Duration::from_millis(200);
+    assert!(tokio::time::timeout(a_few_checks, &mut released).await.is_err());
+
+    lease.set_in_doubt(false);
+    assert_eq!(released.await.unwrap().base_offset, Offset(1));
+    let next = LeaderEpoch(cluster.registration().leader_epoch.0 + 1);
+    assert!(!leader.hand_over(BrokerId(2), next), "the successor lacks an acknowledged record");
+    assert!(tokio::time::timeout(a_few_checks, &mut overtaken).await.is_err());
+    cluster.elect(2, &[2]).await;
+    overtaken.await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_falls_silent_leaves_the_set_and_comes_back() {
     let cluster = Cluster::of(&[1, 2, 3]).await;
     cluster.create_topic(&[1, 2, 3], &[]).await;
