@@ -7,7 +7,7 @@
 //! Small flushes may use the journal instead ([`group_flush`](crate::flush::group_flush)) if they have no
 //! such other work, or only leader epochs, which they leave to a later flush.
 
-mod backlog;
+pub(crate) mod backlog;
 mod burst;
 mod chore_pace;
 pub(crate) mod flusher;

@@ -58,6 +58,7 @@ pub use disk::log_dir::{
 pub use disk::names::{FileKind, segment_file_name};
 pub use disk::{checkpoint, fs};
 pub use error::{AppendError, DirOffline, LogError, ProducerError, ReadError, StorageError};
+pub use flush::backlog::BURST_BYTES_MIN;
 pub use flush::flusher::{FlushQueue, Flusher};
 pub use flush::group_flush::{GroupFlush, LeftOver};
 pub use flush::journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay, OldFrames};

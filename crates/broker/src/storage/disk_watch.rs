@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_log::BURST_BYTES_MIN;
 use klamm_pb::replication::v1 as pb;
 use klamm_replica::DiskHealth;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
@@ -64,7 +65,7 @@ impl DiskWatch {
         loop {
             tokio::select! {
                 due = samples.tick() => {
-                    let wanted = disk.take_sample(due.elapsed() > SAMPLE_SLACK);
+                    let wanted = disk.take_sample(due.elapsed() > SAMPLE_SLACK || self.writes_burst(disk));
                     if wanted.probe {
                         probe.get_or_insert_with(|| Box::pin(Arc::clone(disk).probe()));
                     }
@@ -88,6 +89,13 @@ impl DiskWatch {
                 self.replicas.leave_in_sync_sets(disk);
             }
         }
+    }
+
+    /// A smaller backlog does not excuse slow fsyncs, since it may be only the producers that wait for a slow disk.
+    fn writes_burst(&self, disk: &Disk) -> bool {
+        let burst_bytes = BURST_BYTES_MIN.min(disk.backlog_limit / 2);
+        let dirs = self.replicas.log_dirs().manager.directories();
+        dirs.iter().any(|(dir, _)| dir.path() == disk.path() && dir.backlog_bytes() > burst_bytes)
     }
 
     fn on_changed(&self, disk: &Disk, was: DiskHealth, is: DiskHealth, probation_ms: u64) {

@@ -164,7 +164,7 @@ impl Disk {
         let mut monitor = monitor.lock();
         monitor.on_sample(sample);
         self.is_stalled.store(monitor.is_stalled(), Ordering::Relaxed);
-        if self.calls.take_backlog_mark() || is_late {
+        if is_late {
             monitor.on_late_sample();
         }
         let hangs = monitor.health().is_hung() && oldest_write >= WRITE_SAMPLES_MAX;

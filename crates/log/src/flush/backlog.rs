@@ -13,7 +13,7 @@ use crate::segment::Segment;
 
 /// A smaller backlog in a directory may be only what producers with `acks=all` have in flight. If the disk is slow for its
 /// latency, they need all threads.
-const BURST_BYTES_MIN: u64 = 64 << 20;
+pub const BURST_BYTES_MIN: u64 = 64 << 20;
 
 /// A log's part in the backlog of its directory, until this is dropped.
 #[derive(Debug)]

@@ -42,6 +42,8 @@ const LOG_STARTS_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// How many steps of backlogs run at a time: enough to keep the disk busy during each one's commit.
 const BACKLOG_THREADS_MAX: usize = 3;
+/// One of this many tasks may be a chore while flushes wait. Near the disk's cap they always do.
+const CHORE_TURNS: u64 = 16;
 
 /// The threads that flush the logs of one directory.
 #[derive(Debug)]
@@ -371,7 +373,9 @@ impl FlushQueue {
             if let Some((journal, frames)) = state.old_frames.take() {
                 MutexGuard::unlocked(&mut state, || succeeds(journal.dir(), || journal.reclaim(frames)));
             }
-            if let Some(flush) = next_flush(&mut state) {
+            if !is_chores_turn(&state)
+                && let Some(flush) = next_flush(&mut state)
+            {
                 state.chore_pace.on_flush(now());
                 state.turns += 1;
                 return Some(flush);
@@ -385,8 +389,9 @@ impl FlushQueue {
             {
                 let waiting = state.chores.len();
                 state.chore_pace.on_chore(now(), waiting);
-                if waiting > 0 {
-                    // The next chore does not wait for the end of this one.
+                state.turns += 1;
+                if waiting > 0 || !(state.flushes.is_empty() && state.backlogs.is_empty()) {
+                    // The next task does not wait for the end of this one.
                     self.0.wake.notify_one();
                 }
                 return Some(chore);
@@ -412,6 +417,12 @@ impl FlushQueue {
 #[expect(clippy::disallowed_methods, reason = "pauses of the threads, and a metric of the disk")]
 fn now() -> Instant {
     Instant::now()
+}
+
+fn is_chores_turn(state: &State<Log>) -> bool {
+    state.turns % CHORE_TURNS == CHORE_TURNS - 1
+        && !state.chores.is_empty()
+        && state.chore_pace.paused_until(now()).is_none()
 }
 
 /// A backlog gets one thread even while other flushes wait, so that neither kind starves.

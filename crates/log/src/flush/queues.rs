@@ -37,7 +37,7 @@ pub(super) struct State<L> {
     pub(super) backlogs: TopicTurns<Arc<L>>,
     /// How many threads work on a backlog.
     pub(super) backlog_threads: usize,
-    /// How often the journal's thread, and any other thread, has taken flushes.
+    /// How often the journal's thread, and any other thread, has taken work.
     pub(super) journal_turns: u64,
     pub(super) turns: u64,
     /// False without a journal, during its reset, and after its thread has ended.
@@ -51,7 +51,7 @@ pub(super) struct State<L> {
     pub(super) flushes_log_starts: bool,
     /// Until then, the log starts that wait are left to collect.
     pub(super) log_starts_due: Option<Instant>,
-    /// Background work, done when there are no such flushes; each log at most once.
+    /// Background work, done mostly when there are no such flushes; each log at most once.
     pub(super) chores: VecDeque<(Arc<L>, Task)>,
     pub(super) chore_pace: ChorePace,
     /// A thread waits for the end of the pause between two chores, so the others need not wake for it.

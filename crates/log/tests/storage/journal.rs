@@ -9,8 +9,8 @@ use klamm_log::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
 use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, OpenMode, Operation, read_file, write_file};
 use klamm_log::inspect::{Finding, Problem, verify};
 use klamm_log::{
-    AppendOrigin, GroupFlush, JOURNAL_FILE, Journal, JournalLimits, JournalReplay, Log, LogManager,
-    ManagerOptions,
+    AppendOrigin, FlushListener, GroupFlush, JOURNAL_FILE, Journal, JournalLimits, JournalReplay, Log,
+    LogManager, ManagerOptions,
 };
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{
@@ -327,4 +327,36 @@ fn the_records_of_a_deleted_log_leave_the_journal_and_those_of_others_stay() {
     append_durably(&manager, &logs[1..], 20);
     let (recovered, replayed) = open(&after_power_cut(&fs), JournalLimits::default());
     assert_eq!((ends(&recovered), replayed.is_damaged), (vec![3], false));
+}
+
+#[test]
+fn checkpoints_run_although_flushes_always_wait() {
+    let options = ManagerOptions {
+        journal: JournalLimits { flush_bytes_max: 0, ..JournalLimits::default() },
+        flush_threads_per_dir: 1,
+        ..ManagerOptions::new(vec![DIR.into()], BrokerId(1), "cluster")
+    };
+    let (manager, _) =
+        LogManager::open(Arc::new(MemoryFs::new()), options, &|_| Arc::default(), NOW).unwrap();
+    let logs = [0, 1].map(|number| create(&manager, number));
+    for log in &logs {
+        let queue = manager.flush_queue(log).unwrap().clone();
+        let weak = Arc::downgrade(log);
+        log.set_flush_listener(FlushListener(Arc::new(move |_| {
+            if let Some(log) = weak.upgrade() {
+                append(&log, 10);
+                queue.request(&log);
+            }
+        })));
+    }
+    append_durably(&manager, &logs, 10);
+    manager.tick(NOW.plus_millis(61_000)).unwrap();
+    // Each flush takes a turn, so the log ends count the turns.
+    let limit = Offset(logs[0].log_end_offset().0 + 100_000);
+    while logs.iter().any(|log| log.recovery_point() == Offset::ZERO) && logs[0].log_end_offset() < limit {
+        std::thread::yield_now();
+    }
+    let points = logs.each_ref().map(|log| log.recovery_point());
+    logs.iter().for_each(|log| log.set_flush_listener(FlushListener(Arc::new(|_| ()))));
+    assert!(!points.contains(&Offset::ZERO), "{points:?}");
 }

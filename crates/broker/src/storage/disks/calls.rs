@@ -26,7 +26,6 @@ struct State {
     pending: Vec<(u64, CallKind)>,
     /// The syncs since the last sample, and their total duration.
     syncs: (u32, Duration),
-    has_backlog: bool,
 }
 
 /// Ends a call when it is dropped, also by a panic.
@@ -62,15 +61,6 @@ impl DiskCalls {
         let call = (state.samples, kind);
         state.pending.push(call);
         Pending(self, call)
-    }
-
-    /// Notes that a step of a backlog was written.
-    pub(super) fn mark_backlog(&self) {
-        self.0.lock().has_backlog = true;
-    }
-
-    pub(super) fn take_backlog_mark(&self) -> bool {
-        std::mem::take(&mut self.0.lock().has_backlog)
     }
 
     /// Takes a sample. Also returns how many samples have seen the oldest write.

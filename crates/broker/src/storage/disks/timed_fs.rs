@@ -133,7 +133,7 @@ impl LogFile for TimedFile {
     }
 
     fn sync_prefix(&self, len: u64) -> io::Result<()> {
-        self.calls.sync(|| self.inner.sync_prefix(len)).inspect(|()| self.calls.mark_backlog())
+        self.calls.sync(|| self.inner.sync_prefix(len))
     }
 
     fn as_std_file(&self) -> Option<&std::fs::File> {
