@@ -9,8 +9,9 @@ use klamm_types::BrokerId;
 const ADVICE: &str = "put more into each sync, with a larger batch.size and linger.ms or with more partitions; or \
                       use disks that sync faster. Topics with write.caching=true do not wait, but a power cut may \
                       lose their newest records";
-const CAP_ADVICE: &str = "provision more throughput for the volumes, add volumes or brokers, or compress in the \
-                          producers. Also check the limit of the virtual machine, which all its volumes share";
+const CAP_ADVICE: &str = "if that is near the throughput cap of the volume or of its virtual machine, raise the cap, \
+                          add volumes or brokers, or compress in the producers. If it is far below, check the \
+                          volume's latency, and what else writes to it";
 
 pub(super) fn print(limits: &DiskLimits, out: &mut impl Write) -> io::Result<()> {
     print_caps(&limits.caps, out)?;
@@ -21,12 +22,12 @@ fn print_caps(caps: &BTreeMap<BrokerId, u64>, out: &mut impl Write) -> io::Resul
     if caps.is_empty() {
         return Ok(());
     }
-    writeln!(out, "note: volume throughput limits how fast producers can write")?;
+    writeln!(out, "note: saturated volumes delay producers")?;
     for (broker, cap) in caps {
         let mib = *cap as f64 / f64::from(1 << 20);
         writeln!(
             out,
-            "  evidence  broker {broker} has a saturated volume, which writes about {mib:.0} MiB/s"
+            "  evidence  broker {broker} has a volume that is always busy, and fsyncs about {mib:.0} MiB/s"
         )?;
     }
     writeln!(out, "  advice    {CAP_ADVICE}")?;
