@@ -101,7 +101,13 @@ async fn a_handover_waits_for_records_with_acks_1_and_takes_no_more() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acks_1_waits_for_the_followers_only_while_the_leader_is_in_doubt() {
-    let cluster = Cluster::of(&[1, 2]).await;
+    let mut cluster = Cluster::of(&[]).await;
+    // The follower must stay in sync, so that it holds back the high watermark.
+    cluster.lag_max_ms = 600_000;
+    for id in [1, 2] {
+        cluster.disks.insert(id, klamm_log::fs::MemoryFs::new());
+        cluster.start(id).await;
+    }
     cluster.create_topic(&[1, 2], &[]).await;
     cluster.append(1, Acks::All, &["a"]).await.unwrap();
     cluster.network.cut(1);
