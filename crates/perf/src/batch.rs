@@ -21,7 +21,7 @@ impl Encoded {
 }
 
 /// A pseudo-random generator with a fixed seed.
-pub(crate) struct Chance {
+pub struct Chance {
     random: XorShift64,
 }
 
@@ -38,7 +38,7 @@ impl Chance {
     }
 
     /// Lines of JSON as applications log them, and about as compressible.
-    pub(crate) fn text(&mut self, len: usize) -> Vec<u8> {
+    pub fn text(&mut self, len: usize) -> Vec<u8> {
         const PATHS: [&str; 6] = ["/cart", "/search", "/login", "/orders/items", "/account", "/help/contact"];
         const AGENTS: [&str; 4] = ["Firefox/143.0", "Chrome/141.0.7390", "Safari/26.0", "curl/8.16"];
         let mut text = String::with_capacity(len + 200);

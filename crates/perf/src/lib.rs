@@ -20,6 +20,7 @@ mod report;
 mod retry;
 mod sender;
 
+pub use batch::Chance;
 pub use consume::ConsumeLoad;
 pub use keyed::KeyedLoad;
 pub use latency::LatencyLoad;

@@ -10,7 +10,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use clap::Subcommand;
-use klamm_record::{BatchBuilder, Compression, NewRecord};
+use klamm_perf::Chance;
+use klamm_record::{BatchBuilder, Codec, NewRecord};
 use klamm_types::Timestamp;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -48,8 +49,10 @@ pub(crate) enum Bare {
         in_flight: usize,
         /// How many records to send
         records: u64,
+        /// The compression of each batch
+        codec: Codec,
     },
-    /// Like the sink, but also sends everything to two other sinks: a batch is acknowledged when both have
+    /// Like the sink, but also decompresses batches, and sends everything to two other sinks: a batch is acknowledged when both have
     /// acknowledged it
     Relay {
         /// The port to listen on
@@ -141,8 +144,9 @@ impl Bare {
                 );
                 Ok(())
             }
-            Self::Send { port, record_size, batch_size, in_flight, records } => {
-                let run = send(*port, &batch(*record_size, *batch_size)?, *in_flight, *records)?;
+            Self::Send { port, record_size, batch_size, in_flight, records, codec } => {
+                let run =
+                    send(*port, &compressed_batch(*record_size, *batch_size, *codec)?, *in_flight, *records)?;
                 println!("{}", serde_json::to_string(&run)?);
                 Ok(())
             }
@@ -169,9 +173,15 @@ fn connect(port: u16) -> anyhow::Result<TcpStream> {
 
 /// A batch, and how many records it has.
 fn batch(record_size: usize, batch_size: usize) -> anyhow::Result<(Vec<u8>, u64)> {
-    let mut builder = BatchBuilder::new(Compression::NONE);
-    let value = vec![b'.'; record_size];
+    compressed_batch(record_size, batch_size, Codec::None)
+}
+
+/// The records have the same text as those of `klamm perf`.
+fn compressed_batch(record_size: usize, batch_size: usize, codec: Codec) -> anyhow::Result<(Vec<u8>, u64)> {
+    let mut builder = BatchBuilder::new(codec.into());
+    let mut chance = Chance::default();
     loop {
+        let value = chance.text(record_size);
         let record = NewRecord::new(Timestamp(0), None, Some(&value));
         if builder.record_count() > 0 && builder.size_with(&record) > batch_size {
             break;
@@ -260,6 +270,14 @@ impl Inbox {
 fn next_batch(bytes: &[u8]) -> Option<&[u8]> {
     let len = u32::from_be_bytes(*bytes.first_chunk::<4>()?);
     bytes.get(4..)?.get(..usize::try_from(len).ok()?)
+}
+
+fn frames(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let frame = next_batch(bytes)?;
+        bytes = bytes.get(4 + frame.len()..)?;
+        Some(frame)
+    })
 }
 
 fn serve(mut socket: TcpStream, path: &PathBuf) -> anyhow::Result<()> {

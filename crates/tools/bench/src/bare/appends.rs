@@ -1,7 +1,7 @@
 //! The work of a volume without a broker or a network: one file for each partition, and threads that sync them.
 
 use std::collections::VecDeque;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -37,8 +37,12 @@ struct Syncs {
 
 impl Appends {
     pub(crate) fn new(directory: &Path, partitions: usize) -> io::Result<Self> {
-        let files = (0..partitions).map(|index| File::create(directory.join(index.to_string())));
-        files.collect::<Result<_, _>>().map(Self)
+        // As on a broker, each has its own directory, which decides where the file system places it.
+        let create = |index: usize| {
+            let own = directory.join(index.to_string());
+            fs::create_dir(&own).and_then(|()| File::create(own.join("log")))
+        };
+        (0..partitions).map(create).collect::<Result<_, _>>().map(Self)
     }
 
     /// Appends the batches to the files in turn. A batch counts as acknowledged when it is synced.

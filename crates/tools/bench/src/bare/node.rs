@@ -15,7 +15,7 @@ use anyhow::Context;
 use rustix::event::{PollFd, PollFlags, poll};
 use tokio::time::Instant;
 
-use super::{BareLog, Inbox, connect, framed, next_batch};
+use super::{BareLog, Inbox, connect, framed, frames};
 
 pub(crate) const CONSUMERS: u8 = 2;
 pub(crate) const PRODUCER: u8 = b'P';
@@ -159,12 +159,4 @@ impl Node {
         }
         Ok(())
     }
-}
-
-fn frames(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || {
-        let frame = next_batch(bytes)?;
-        bytes = bytes.get(4 + frame.len()..)?;
-        Some(frame)
-    })
 }

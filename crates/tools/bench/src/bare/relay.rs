@@ -7,12 +7,27 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use anyhow::ensure;
+use klamm_record::{
+    Codec, CodecMemory, Origin, RecordBatch, TimestampType, ValidationOptions, validate_with,
+};
+use klamm_types::Timestamp;
 use rustix::event::{PollFd, PollFlags, poll};
 
-use super::{BareLog, Inbox};
+use super::{BareLog, Inbox, frames};
 
 /// How many acknowledgements one read takes.
 const ANSWERS_MAX: usize = 4096;
+
+const WITHOUT_LIMITS: ValidationOptions = ValidationOptions {
+    origin: Origin::Client,
+    key_required: false,
+    timestamp_type: TimestampType::CreateTime,
+    now: Timestamp(0),
+    timestamp_before_max_ms: i64::MAX,
+    timestamp_after_max_ms: i64::MAX,
+    decompressed_bytes_max: u64::MAX,
+    decompressed_record_bytes_max: u32::MAX,
+};
 
 /// A sink that has passed on what it took.
 struct Follower {
@@ -39,6 +54,7 @@ pub(super) fn relay(
     let mut inbox = Inbox::new();
     let mut followers = followers.map(|socket| Follower { socket, acknowledged: 0 });
     let mut answered = 0;
+    let mut memory = CodecMemory::default();
     loop {
         let (is_client_ready, are_followers_ready) = wait(&client, &followers)?;
         for (follower, is_ready) in followers.iter_mut().zip(are_followers_ready) {
@@ -56,6 +72,12 @@ pub(super) fn relay(
                 return Ok(());
             }
             let whole = inbox.whole();
+            for batch in frames(whole) {
+                // A checksum does not show that compressed records can be read, so every leader decompresses them.
+                if RecordBatch::parse(batch)?.attributes().compression()? != Codec::None {
+                    validate_with(batch, &WITHOUT_LIMITS, &mut memory)?;
+                }
+            }
             // The followers begin while this file is written.
             for follower in &mut followers {
                 follower.socket.write_all(whole)?;

@@ -55,12 +55,12 @@ impl Chain {
         self,
         verb: &str,
         record_size: usize,
-        arguments: &[u64],
+        arguments: &[&dyn ToString],
         read: impl FnOnce(&str) -> anyhow::Result<Found>,
     ) -> anyhow::Result<Sample> {
         let leader = &self.nodes.last().context("no bare node")?.port;
         let mut command = this_program(&[verb, leader, &record_size.to_string()], None)?;
-        command.args(arguments.iter().map(u64::to_string));
+        command.args(arguments.iter().map(|argument| argument.to_string()));
         let pids: Vec<u32> = self.nodes.iter().map(|node| node.process.id()).collect();
         let sample = measured(&mut command, &pids, record_size, read);
         for mut node in self.nodes.into_iter().rev() {
@@ -80,7 +80,7 @@ pub(super) fn produce(
     load: &Produce,
 ) -> anyhow::Result<Sample> {
     let in_flight = u64::from(load.in_flight) * u64::from(load.connections) * u64::try_from(partitions)?;
-    let arguments = [load.batch_size as u64, in_flight, load.records];
+    let arguments: [&dyn ToString; _] = [&load.batch_size, &in_flight, &load.records, &load.codec];
     let read = |text: &str| bare_line(text, load.record_size);
     Chain::start(run, entry, partitions)?.measure("send", load.record_size, &arguments, read)
 }

@@ -37,7 +37,7 @@ async fn tables(run: &mut Run<'_>, row: &'static str, what: &str, load: &Paced) 
     let found = run.take_turns(&entries, passes, async |run, entry| {
         if entry.system == System::Bare {
             let rate = load.rate as u64;
-            let arguments = [rate * load.seconds, rate];
+            let arguments: [&dyn ToString; _] = [&(rate * load.seconds), &rate];
             let read = |text: &str| perf_line(text, 0, 1);
             let bare = Chain::start(run, entry, 1)?.measure("pace", load.record_size, &arguments, read)?;
             return Ok(PacedSample { acknowledged: bare, read: bare });

@@ -135,10 +135,10 @@ pub(super) const VERY_MANY: [Case; 1] = [Case {
 }];
 
 pub(super) const COMPRESSED: [Case; 1] = [Case {
-    what: "12 partitions, acks=1, zstd batches of 256 KiB of text, 5 in flight to each partition",
+    what: "12 partitions, acks=1, zstd batches of 256 KiB of text, 5 in flight to each partition; bare: one leader, acks=all",
     load: Produce { records: 1_000_000, batch_size: 256 << 10, codec: "zstd", acks: "1", ..MIB_BATCH },
     partitions: 12,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA],
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::CACHED],
     tools: OTHER_TOOLS,
 }];
 
