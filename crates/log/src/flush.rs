@@ -68,8 +68,18 @@ impl Log {
         let active = self.active_segment();
         let segments = unflushed.sealed.iter().chain([&active]).filter(|_| !self.dir.is_deleted());
         let bytes = backlog::bytes_in(segments, dir);
-        backlog::Counted::set(&mut self.flush.backlog.lock(), bytes, &dir.backlog);
+        let total = if self.is_awaited() { &dir.awaited_backlog } else { &dir.acknowledged_backlog };
+        backlog::Counted::set(&mut self.flush.backlog.lock(), bytes, total);
         bytes
+    }
+
+    /// Says whether a producer waits for the appended records. If none does, their flushes give way to those of other logs.
+    pub fn set_awaited(&self, is_awaited: bool) {
+        self.flush.is_awaited.store(is_awaited, Ordering::Relaxed);
+    }
+
+    pub fn is_awaited(&self) -> bool {
+        self.flusher().is_awaited()
     }
 
     /// Whether the next flush must take turns with those of other backlogs.
@@ -78,6 +88,7 @@ impl Log {
             && backlog::is_bulk(
                 self.flush.lock().sealed.iter().chain([&self.active_segment()]),
                 self.log_dir(),
+                self.is_awaited(),
             )
     }
 
@@ -152,6 +163,11 @@ impl<'a> LogFlusher<'a> {
         Self { reader, flush }
     }
 
+    /// With `write.caching`, even a producer that waits for the followers does not wait for a flush.
+    fn is_awaited(&self) -> bool {
+        self.flush.is_awaited.load(Ordering::Relaxed) && !self.config().write_caching
+    }
+
     /// Like [`Log::flush`], without calling the listener.
     pub(crate) fn flush(&self) -> Result<Offset, LogError> {
         self.flush_part(false).map(|_| self.flushed_end_offset())
@@ -171,7 +187,8 @@ impl<'a> LogFlusher<'a> {
         if end <= self.flushed_end_offset() && work.is_empty() && is_synced {
             return Ok(false);
         }
-        let cut = backlog::find_cut(work.sealed.iter().chain([&last]), &self.dir.log_dir().sync_step)
+        let step = backlog::step_of(self.dir.log_dir(), self.is_awaited());
+        let cut = backlog::find_cut(work.sealed.iter().chain([&last]), step)
             .filter(|cut| may_cut && self.flushed_end_offset() < cut.offset && cut.offset < end);
         if let Some(cut) = &cut {
             let later = work.sealed.split_off(cut.segment);

@@ -47,6 +47,13 @@ const PEER_FACTOR: u64 = 10;
 /// backlog. A slow one must then take `BUSY_FACTOR` times as long (2 s).
 const LATE_SAMPLES_MAX: u32 = 10;
 const BUSY_FACTOR: u64 = 8;
+/// A backlog grows if it exceeds its average over this period (2 s) by this many bytes.
+const GROWTH: u64 = 8;
+const GROWTH_BYTES_MIN: u64 = 1 << 20;
+/// Fewer written bytes per second saturate no healthy disk.
+const SATURATING_RATE_MIN: u64 = 2 << 20;
+/// A disk that fsyncs this percentage of another one's write rate carries a comparable load.
+const COMPARABLE_PERCENT: u64 = 75;
 
 /// What a disk did since the previous sample.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -55,6 +62,24 @@ pub struct DiskSample {
     pub oldest_call: u64,
     /// The mean duration of the syncs that have ended, if there were any.
     pub sync_micros: Option<u64>,
+    pub written_bytes: u64,
+}
+
+/// How the logs on a disk have fared since the previous sample.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LogsSample {
+    pub synced_bytes: u64,
+    /// Their backlog, or 0 if that is too small for a burst.
+    pub burst_bytes: u64,
+}
+
+/// What another broker reports about its disks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PeerDisks {
+    /// See [`DiskMonitor::latency_micros`].
+    pub sync_micros: u64,
+    /// See [`DiskMonitor::sync_rate`]; `None` if the broker does not measure it.
+    pub sync_rate: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -119,6 +144,10 @@ pub struct DiskMonitor {
     syncs: VecDeque<(u64, u64)>,
     /// A bit for each sample of the window, which is set if the sample was late. The lowest is the newest.
     late_samples: u64,
+    /// Moving averages: the written and the fsynced bytes per second, and the backlog of a burst.
+    write_rate: u64,
+    sync_rate: u64,
+    burst_bytes: u64,
     demoted_for: Option<DiskSymptom>,
     symptom_at: u64,
     returned_at: Option<u64>,
@@ -134,6 +163,9 @@ impl DiskMonitor {
             synced_at: 0,
             syncs: VecDeque::new(),
             late_samples: 0,
+            write_rate: 0,
+            sync_rate: 0,
+            burst_bytes: 0,
             demoted_for: None,
             symptom_at: 0,
             returned_at: None,
@@ -150,6 +182,7 @@ impl DiskMonitor {
         self.now += 1;
         self.late_samples = (self.late_samples << 1) & ((1 << WINDOW) - 1);
         self.oldest_call = sample.oldest_call;
+        self.write_rate = averaged(self.write_rate, sample.written_bytes * 1_000 / self.interval_ms, WINDOW);
         if let Some(micros) = sample.sync_micros {
             self.synced_at = self.now;
             self.syncs.push_back((self.now, micros));
@@ -168,7 +201,17 @@ impl DiskMonitor {
         }
     }
 
-    /// The last sample was late, because the process had to wait for the CPU, or the disk was writing a backlog.
+    /// Follows each sample. What is left of a burst excuses slow syncs, because other brokers may have finished theirs. A
+    /// backlog that still grows does not, because the load is then the same for them.
+    pub fn on_logs(&mut self, logs: LogsSample) {
+        self.sync_rate = averaged(self.sync_rate, logs.synced_bytes * 1_000 / self.interval_ms, WINDOW);
+        self.burst_bytes = averaged(self.burst_bytes, logs.burst_bytes, GROWTH);
+        if (1..=self.burst_bytes + GROWTH_BYTES_MIN).contains(&logs.burst_bytes) {
+            self.on_late_sample();
+        }
+    }
+
+    /// The last sample was late, because the process had to wait for the CPU.
     pub fn on_late_sample(&mut self) {
         self.late_samples |= 1;
     }
@@ -197,11 +240,12 @@ impl DiskMonitor {
     ///
     /// For a demoted disk, the same result restarts the probation. A disk that is only as slow as the others
     /// therefore returns.
-    pub fn on_peer_latencies(&mut self, peers: &[Option<u64>]) {
+    pub fn on_peer_latencies(&mut self, peers: &[Option<PeerDisks>]) {
         let own = self.measured_micros();
-        let faster = peers.iter().flatten().filter(|peer| peer.saturating_mul(PEER_FACTOR) <= own).count();
+        let is_faster = |peer: &PeerDisks| peer.sync_micros.saturating_mul(PEER_FACTOR) <= own;
+        let faster: Vec<_> = peers.iter().flatten().copied().filter(is_faster).collect();
         let needed = if self.health().is_dead { 1 } else { (peers.len() + 1).div_ceil(2) };
-        if self.symptom().is_none() || faster < needed {
+        if self.symptom().is_none() || faster.len() < needed || self.is_slow_from_load(&faster) {
             return;
         }
         self.symptom_at = self.now;
@@ -211,6 +255,19 @@ impl DiskMonitor {
         let is_relapse = self.returned_at.is_some_and(|at| self.now - at < RELAPSE);
         self.relapses = if is_relapse { (self.relapses + 1).min(RELAPSES_MAX) } else { 0 };
         self.demoted_for = self.symptom();
+    }
+
+    /// Whether the load explains the latency: none of the `faster` disks shows that it could take as much.
+    fn is_slow_from_load(&self, faster: &[PeerDisks]) -> bool {
+        let comparable = self.write_rate / 100 * COMPARABLE_PERCENT;
+        self.write_rate >= SATURATING_RATE_MIN
+            && self.measured_micros() <= self.interval_ms * 1_000 * BUSY_FACTOR
+            && faster.iter().all(|peer| peer.sync_rate.is_some_and(|rate| rate < comparable))
+    }
+
+    /// The fsynced bytes per second. Bytes in the page cache would not show what the disk can take.
+    pub fn sync_rate(&self) -> u64 {
+        self.sync_rate
     }
 
     /// How long a sync takes: the median, or as long as the disk has been standing still. A demoted disk
@@ -260,6 +317,11 @@ impl DiskMonitor {
         micros.sort_unstable();
         micros.get(micros.len().saturating_sub(1) / 2).copied().unwrap_or(0)
     }
+}
+
+/// The moving `average` over this many `samples`, after one more.
+fn averaged(average: u64, value: u64, samples: u64) -> u64 {
+    (average * (samples - 1) + value) / samples
 }
 
 #[cfg(test)]

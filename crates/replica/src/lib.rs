@@ -47,7 +47,9 @@ pub mod tier;
 mod truncation;
 pub mod watchdog;
 
-pub use disk::{DiskBacklog, DiskHealth, DiskMonitor, DiskSample, DiskSymptom, FetchGate};
+pub use disk::{
+    DiskBacklog, DiskHealth, DiskMonitor, DiskSample, DiskSymptom, FetchGate, LogsSample, PeerDisks,
+};
 pub use effect::{Acknowledged, Effect, Effects, FetchBounds, IsrMember, IsrProposal, ReadBounds};
 pub use errors::{Alarm, AppendError, DeletionError, FetchError, ReadDenied};
 pub use event::{

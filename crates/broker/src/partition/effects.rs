@@ -68,9 +68,13 @@ impl PartitionHandle {
         let context = &self.context;
         match effect {
             Effect::Append { id, leader_epoch } => {
+                self.shared.log.set_awaited(!io.is_acknowledged_unflushed || !self.shared.appends.is_empty());
                 return Some(self.append_as_leader(id, leader_epoch, io));
             }
-            Effect::AppendAsFollower { .. } => return Some(self.append_as_follower(io)),
+            Effect::AppendAsFollower { .. } => {
+                self.shared.log.set_awaited(!io.is_acknowledged_unflushed);
+                return Some(self.append_as_follower(io));
+            }
             Effect::TruncateTo { offset } => {
                 return self.save_committed(state, offset).or_else(|| Some(self.truncate_to(offset)));
             }
@@ -83,7 +87,7 @@ impl PartitionHandle {
             Effect::RecordEpochStart(entry) => {
                 self.shared.log.assign_epoch_start(entry.epoch);
             }
-            Effect::Flush(_) if io.is_acknowledged_unflushed && self.shared.appends.is_empty() => {
+            Effect::Flush(_) if io.is_acknowledged_unflushed && !self.shared.log.is_awaited() => {
                 self.shared.flush_queue.request_soon(&self.shared.log);
             }
             Effect::Flush(_) => self.shared.flush_queue.request(&self.shared.log),

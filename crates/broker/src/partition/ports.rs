@@ -51,6 +51,8 @@ pub enum FetchOutcome {
         log_end_offset: Option<Offset>,
         /// The end of the last tombstone or marker that the leader had removed when it had read the records.
         removed_end: Offset,
+        /// No producer waits for the records.
+        is_acknowledged: bool,
     },
     /// The requested records are in the object store.
     Tiered {

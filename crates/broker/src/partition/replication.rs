@@ -95,6 +95,8 @@ impl PartitionHandle {
 
     /// Checks a response before the lock is taken. Damaged records count as a missing response.
     fn fetch_answer(&self, outcome: FetchOutcome) -> (FetchResponse, StepIo) {
+        let is_acknowledged_unflushed =
+            matches!(outcome, FetchOutcome::Records { is_acknowledged: true, .. });
         let (mut records, high_watermark, log_start_offset, leader_end_offset, removed_end) = match outcome {
             FetchOutcome::Rejected(rejection) => {
                 return (FetchResponse::Rejected(rejection), StepIo::default());
@@ -109,6 +111,7 @@ impl PartitionHandle {
                 log_start_offset,
                 log_end_offset,
                 removed_end,
+                is_acknowledged: _,
             } => (records, high_watermark, log_start_offset, log_end_offset, removed_end),
         };
         let RemovalCheck::Continue { removed_end } = self.compacted().check(removed_end, high_watermark)
@@ -144,7 +147,9 @@ impl PartitionHandle {
             log_start_offset,
             leader_end_offset,
         };
-        (FetchResponse::Records(described), StepIo::following(records, fetched_base, removed_end))
+        let io =
+            StepIo { is_acknowledged_unflushed, ..StepIo::following(records, fetched_base, removed_end) };
+        (FetchResponse::Records(described), io)
     }
 
     /// Handles the controller's response to this leader's proposal of an in-sync set.

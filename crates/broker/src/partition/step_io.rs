@@ -22,7 +22,7 @@ pub(super) struct StepIo {
     pub(super) mirror: Option<Box<MirrorIo>>,
     /// The id of the caller's append.
     pub(super) id: Option<AppendId>,
-    /// Whether the caller's append is acknowledged before it is on disk, so that its flush is not urgent.
+    /// Whether the appended or fetched records are acknowledged before they are on disk, so that their flush is not urgent.
     pub(super) is_acknowledged_unflushed: bool,
     /// What the log returned if it accepted the append.
     pub(super) appended: Option<AppendInfo>,

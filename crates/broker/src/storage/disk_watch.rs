@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use klamm_log::BURST_BYTES_MIN;
 use klamm_pb::replication::v1 as pb;
-use klamm_replica::DiskHealth;
+use klamm_replica::{DiskHealth, LogsSample, PeerDisks};
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, RpcError, TrafficClass};
 use klamm_types::BrokerId;
@@ -65,7 +65,7 @@ impl DiskWatch {
         loop {
             tokio::select! {
                 due = samples.tick() => {
-                    let wanted = disk.take_sample(due.elapsed() > SAMPLE_SLACK || self.writes_burst(disk));
+                    let wanted = disk.take_sample(self.sample_logs(disk), due.elapsed() > SAMPLE_SLACK);
                     if wanted.probe {
                         probe.get_or_insert_with(|| Box::pin(Arc::clone(disk).probe()));
                     }
@@ -91,11 +91,15 @@ impl DiskWatch {
         }
     }
 
-    /// A smaller backlog does not excuse slow fsyncs, since it may be only the producers that wait for a slow disk.
-    fn writes_burst(&self, disk: &Disk) -> bool {
-        let burst_bytes = BURST_BYTES_MIN.min(disk.backlog_limit / 2);
+    fn sample_logs(&self, disk: &Disk) -> LogsSample {
         let dirs = self.replicas.log_dirs().manager.directories();
-        dirs.iter().any(|(dir, _)| dir.path() == disk.path() && dir.backlog_bytes() > burst_bytes)
+        let Some((dir, _)) = dirs.iter().find(|(dir, _)| dir.path() == disk.path()) else {
+            return LogsSample::default();
+        };
+        // A smaller backlog may be only the producers that wait for a slow disk.
+        let is_burst = |bytes: &u64| *bytes > BURST_BYTES_MIN.min(disk.backlog_limit / 2);
+        let burst_bytes = Some(dir.backlog_bytes()).filter(is_burst).unwrap_or(0);
+        LogsSample { synced_bytes: dir.take_synced_bytes(), burst_bytes }
     }
 
     fn on_changed(&self, disk: &Disk, was: DiskHealth, is: DiskHealth, probation_ms: u64) {
@@ -119,7 +123,7 @@ impl DiskWatch {
         }
     }
 
-    async fn peer_latencies(&self) -> Vec<Option<u64>> {
+    async fn peer_latencies(&self) -> Vec<Option<PeerDisks>> {
         let image = self.brokers.metadata.image();
         let me = self.brokers.identity.node_id();
         let others = image.cluster.brokers().filter(|broker| broker.is_active() && broker.id != me);
@@ -127,7 +131,7 @@ impl DiskWatch {
         join_all(asked).await
     }
 
-    async fn peer_latency(&self, broker: BrokerId) -> Option<u64> {
+    async fn peer_latency(&self, broker: BrokerId) -> Option<PeerDisks> {
         let BrokerPeers { identity, channels, .. } = &self.brokers;
         let request = pb::MeasureDisksRequest {
             cluster_id: identity.cluster_id().to_owned(),
@@ -137,9 +141,11 @@ impl DiskWatch {
         let channel = channels.channel(&self.brokers.address(broker)?, TrafficClass::Liveness).ok()?;
         let mut client = ReplicationClient::new(channel);
         match Deadline::after(COMPARISON_TIMEOUT).run(client.measure_disks(request)).await {
-            Ok(response) => Some(response.sync_micros),
+            Ok(pb::MeasureDisksResponse { sync_micros, sync_rate }) => {
+                Some(PeerDisks { sync_micros, sync_rate })
+            }
             // A broker of an older version demotes none of its disks, so it can always take over.
-            Err(RpcError::Unsupported { .. }) => Some(0),
+            Err(RpcError::Unsupported { .. }) => Some(PeerDisks { sync_micros: 0, sync_rate: None }),
             Err(_) => None,
         }
     }

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use klamm_log::fs::{LogFs, OpenMode, write_all_at};
-use klamm_replica::{DiskHealth, DiskMonitor};
+use klamm_replica::{DiskHealth, DiskMonitor, LogsSample, PeerDisks};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -119,6 +119,11 @@ impl Disk {
         Duration::from_micros(monitor.map_or(0, |monitor| monitor.lock().latency_micros()))
     }
 
+    /// See [`DiskMonitor::sync_rate`]; `None` if demotion is turned off.
+    pub(crate) fn sync_rate(&self) -> Option<u64> {
+        Some(self.monitor.as_ref()?.lock().sync_rate())
+    }
+
     /// How often the disk was demoted since the start.
     pub fn demotions(&self) -> u64 {
         self.demotions.load(Ordering::Relaxed)
@@ -158,11 +163,12 @@ impl Disk {
     }
 
     /// Gives the monitor a sample of the calls to this disk.
-    pub(super) fn take_sample(&self, is_late: bool) -> Wanted {
+    pub(super) fn take_sample(&self, logs: LogsSample, is_late: bool) -> Wanted {
         let Some(monitor) = &self.monitor else { return Wanted::default() };
         let (sample, oldest_write) = self.calls.sample();
         let mut monitor = monitor.lock();
         monitor.on_sample(sample);
+        monitor.on_logs(logs);
         self.is_stalled.store(monitor.is_stalled(), Ordering::Relaxed);
         if is_late {
             monitor.on_late_sample();
@@ -172,9 +178,9 @@ impl Disk {
         Wanted { probe: monitor.wants_probe(), comparison: monitor.wants_comparison() }
     }
 
-    pub(super) fn on_peer_latencies(&self, micros: &[Option<u64>]) {
+    pub(super) fn on_peer_latencies(&self, peers: &[Option<PeerDisks>]) {
         if let Some(monitor) = &self.monitor {
-            monitor.lock().on_peer_latencies(micros);
+            monitor.lock().on_peer_latencies(peers);
         }
     }
 

@@ -1,12 +1,12 @@
 //! Replication over sockets: the real fetchers, the real service, and connections that break.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klamm_broker::partition::Acks;
 use klamm_broker::{Clock, FetcherConfig};
-use klamm_log::Cleaner;
+use klamm_log::{Cleaner, FlushListener};
 use klamm_metadata::{ConfigResource, MetadataRecord, PartitionRegistration};
 use klamm_pb::replication::v1 as pb;
 use klamm_record::{BatchBuilder, Compression, NewRecord};
@@ -95,6 +95,40 @@ async fn a_batch_larger_than_every_limit_still_moves() {
     cluster.append(1, Acks::All, &["b"]).await.unwrap();
     cluster.until_committed(&IDS, 3).await;
     assert_identical(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_learn_whether_a_producer_waits_for_their_flush() {
+    let cluster = three().await;
+    cluster.create_topic(&IDS, &[("max.message.bytes", "20000000")]).await;
+    let large = "x".repeat(5 << 20);
+    let appends = [(Acks::Leader, "a"), (Acks::All, "b"), (Acks::Leader, &large), (Acks::All, &large)];
+    for (end, (acks, value)) in (1..).zip(appends) {
+        cluster.append(1, acks, &[value]).await.unwrap();
+        cluster.until_committed(&IDS, end).await;
+        assert_eq!(
+            IDS.map(|id| cluster.partition(id).log().is_awaited()),
+            [acks == Acks::All; 3],
+            "record {end}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_keeps_up_with_acknowledged_records_while_its_flush_does_not_end() {
+    let cluster = Cluster::wired(&[1, 2], FetcherConfig::default()).await;
+    cluster.create_topic(&[1, 2], &[]).await;
+    cluster.append(1, Acks::All, &["a"]).await.unwrap();
+    let log = Arc::clone(cluster.partition(2).log());
+    let (_end_of_test, ended) = std::sync::mpsc::channel::<()>();
+    let ended = Mutex::new(ended);
+    log.set_flush_listener(FlushListener(Arc::new(move |_| _ = ended.lock().unwrap().recv())));
+    for end in 2..30 {
+        cluster.append(1, Acks::Leader, &["b"]).await.unwrap();
+        until("the follower has the record", || (log.log_end_offset() == Offset(end)).then_some(())).await;
+    }
+    assert!(log.flushed_end_offset() < log.log_end_offset());
+    assert_eq!(cluster.registration().isr.len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

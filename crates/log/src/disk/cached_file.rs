@@ -205,7 +205,7 @@ impl CachedFile {
             Some(len) => handle.sync_prefix(len),
             None => sync(handle.as_ref()),
         });
-        dir.sync_step.on_synced(bytes, took);
+        dir.sync_step.on_synced(bytes, took, dir.throughput.cap());
         dir.fail_on_error(synced.describe("sync", &path))
     }
 

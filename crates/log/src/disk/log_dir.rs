@@ -58,8 +58,9 @@ pub struct LogDir {
     pub(crate) recent_memory: Arc<AtomicUsize>,
     pub(crate) sync_step: SyncStep,
     pub(crate) throughput: Throughput,
-    /// The sum of its logs' backlogs.
-    pub(crate) backlog: Arc<AtomicU64>,
+    /// The sums of the backlogs of its logs that a producer waits for, and of the others.
+    pub(crate) awaited_backlog: Arc<AtomicU64>,
+    pub(crate) acknowledged_backlog: Arc<AtomicU64>,
     /// Keeps some space free of records, if set.
     room: Option<Room>,
 }
@@ -109,14 +110,20 @@ impl LogDir {
             new_strays: Mutex::default(),
             sync_step: SyncStep::default(),
             throughput: Throughput::default(),
-            backlog: Arc::default(),
+            awaited_backlog: Arc::default(),
+            acknowledged_backlog: Arc::default(),
             room,
         }
     }
 
     /// The sum of what [`Log::backlog_bytes`](crate::Log::backlog_bytes) has last returned for each log.
     pub fn backlog_bytes(&self) -> u64 {
-        self.backlog.load(Ordering::Relaxed)
+        self.awaited_backlog.load(Ordering::Relaxed) + self.acknowledged_backlog.load(Ordering::Relaxed)
+    }
+
+    /// The bytes that were fsynced since the previous call.
+    pub fn take_synced_bytes(&self) -> u64 {
+        self.throughput.take_synced_bytes()
     }
 
     /// The disk's measured throughput in bytes per second, while it is the limit.

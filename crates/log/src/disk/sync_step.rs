@@ -29,6 +29,10 @@ impl Default for SyncStep {
 }
 
 impl SyncStep {
+    pub(crate) const fn largest() -> Self {
+        Self { bytes: AtomicU64::new(BYTES_MAX), latency_micros: AtomicU64::new(0) }
+    }
+
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -45,8 +49,8 @@ impl SyncStep {
         unsynced_bytes.saturating_sub(share.min(2 * self.bytes()))
     }
 
-    /// Learns from the duration of an fsync.
-    pub(crate) fn on_synced(&self, bytes: u64, took: Duration) {
+    /// Learns from the duration of an fsync. A step grows only as far as the disk's throughput `cap` allows, if that is known.
+    pub(crate) fn on_synced(&self, bytes: u64, took: Duration, cap: Option<u64>) {
         if bytes < BYTES_MIN {
             return;
         }
@@ -59,7 +63,9 @@ impl SyncStep {
         if added > DURATION_MAX {
             self.bytes.fetch_min((bytes / 2).max(BYTES_MIN), Ordering::Relaxed);
         } else if added < DURATION_MAX / 2 {
-            self.bytes.fetch_max((bytes * 2).min(BYTES_MAX), Ordering::Relaxed);
+            let time = Duration::from_micros(latency) + DURATION_MAX / 2;
+            let possible = cap.map_or(BYTES_MAX, |cap| (cap as f64 * time.as_secs_f64()) as u64);
+            self.bytes.fetch_max((bytes * 2).min(possible).min(BYTES_MAX), Ordering::Relaxed);
         }
     }
 }
@@ -74,13 +80,29 @@ mod tests {
         let settled_at = |(mib_per_second, latency_ms): (u64, u64)| {
             for _ in 0..10 {
                 let micros = latency_ms * 1_000 + step.bytes() / mib_per_second;
-                step.on_synced(step.bytes(), Duration::from_micros(micros));
+                step.on_synced(step.bytes(), Duration::from_micros(micros), None);
             }
             step.bytes()
         };
         assert_eq!([(1_000, 0), (20, 0), (80, 0)].map(settled_at), [BYTES_MAX, 2 << 20, BYTES_MAX]);
         assert_eq!([(1_000, 100), (1_000, 900)].map(settled_at), [BYTES_MAX; 2], "latency is not bandwidth");
         assert!(settled_at((1, 0)) <= 2 * BYTES_MIN);
+    }
+
+    #[test]
+    fn bytes_that_were_written_back_already_do_not_make_a_step_too_large_for_the_cap() {
+        let step = SyncStep::default();
+        step.on_synced(BYTES_MAX, Duration::ZERO, Some(20_000_000));
+        assert_eq!(step.bytes(), 1_500_000);
+    }
+
+    #[test]
+    fn a_step_outgrows_a_cap_that_is_only_latency() {
+        let step = SyncStep::default();
+        for _ in 0..10 {
+            step.on_synced(step.bytes(), Duration::from_millis(400), Some(step.bytes() * 2 * 1_000 / 400));
+        }
+        assert_eq!(step.bytes(), BYTES_MAX);
     }
 
     #[test]

@@ -15,6 +15,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Throughput {
     appended_bytes: AtomicU64,
+    /// Since [`take_synced_bytes`](Self::take_synced_bytes).
+    synced_bytes: AtomicU64,
     /// Copies of [`Cap::estimate`], or 0, and of [`Cap::is_near`]. Each append and flush reads them.
     cap: AtomicU64,
     is_near_cap: AtomicBool,
@@ -55,6 +57,7 @@ impl Default for Throughput {
         };
         Self {
             appended_bytes: AtomicU64::new(0),
+            synced_bytes: AtomicU64::new(0),
             cap: AtomicU64::new(0),
             is_near_cap: AtomicBool::new(false),
             state: Mutex::new(state),
@@ -74,6 +77,7 @@ impl Throughput {
         state.syncs_in_progress += 1;
         drop(state);
         let result = sync();
+        self.synced_bytes.fetch_add(bytes, Ordering::Relaxed);
         let mut state = self.state.lock();
         let took = state.advance() - begun;
         state.quickest_sync = state.quickest_sync.min(took);
@@ -89,6 +93,10 @@ impl Throughput {
             self.is_near_cap.store(state.cap.is_near(), Ordering::Relaxed);
         }
         (result, took)
+    }
+
+    pub(crate) fn take_synced_bytes(&self) -> u64 {
+        self.synced_bytes.swap(0, Ordering::Relaxed)
     }
 
     /// The disk's throughput in bytes per second, if it has been saturated lately.

@@ -14,6 +14,10 @@ use crate::segment::Segment;
 /// A smaller backlog in a directory may be only what producers with `acks=all` have in flight. If the disk is slow for its
 /// latency, they need all threads.
 pub const BURST_BYTES_MIN: u64 = 64 << 20;
+/// The backlog with which producers that wait may [pass](passes_burst) a burst on all threads: a client's default buffer.
+const PASSING_BYTES_MAX: u64 = 32 << 20;
+
+static LARGEST_STEP: SyncStep = SyncStep::largest();
 
 /// A log's part in the backlog of its directory, until this is dropped.
 #[derive(Debug)]
@@ -54,8 +58,25 @@ pub(super) fn bytes_in<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>, dir
 
 /// Whether the flush of `segments` is one of the few large ones that may run at a time: if it needs steps, or if it is
 /// part of a burst over many logs.
-pub(super) fn is_bulk<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>, dir: &LogDir) -> bool {
+pub(super) fn is_bulk<'a>(
+    segments: impl Iterator<Item = &'a Arc<Segment>>,
+    dir: &LogDir,
+    is_awaited: bool,
+) -> bool {
+    if passes_burst(dir, is_awaited) {
+        return dir.awaited_backlog.load(Ordering::Relaxed) > PASSING_BYTES_MAX;
+    }
     !dir.sync_step.covers(unsynced_bytes(segments)) || dir.backlog_bytes() > BURST_BYTES_MIN
+}
+
+/// Whether a producer waits for a log while others have a burst. The kernel may be writing that burst back. An fsync then
+/// takes long whatever its size, so small steps on few threads would leave the producer almost no throughput.
+fn passes_burst(dir: &LogDir, is_awaited: bool) -> bool {
+    is_awaited && dir.acknowledged_backlog.load(Ordering::Relaxed) > BURST_BYTES_MIN
+}
+
+pub(super) fn step_of(dir: &LogDir, is_awaited: bool) -> &SyncStep {
+    if passes_burst(dir, is_awaited) { &LARGEST_STEP } else { &dir.sync_step }
 }
 
 fn unsynced_bytes<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>) -> u64 {

@@ -22,6 +22,7 @@ use crate::flush::group_flush::{GroupFlush, LeftOver};
 use crate::flush::journal::Journal;
 use crate::flush::log_start::flush_log_starts;
 use crate::flush::queues::{Queues, State, Task};
+use crate::flush::topic_turns::TopicTurns;
 use crate::log::Log;
 
 /// How long a deferred flush (see `request_soon`) waits for more appends. Without the pause, flushes of
@@ -40,8 +41,8 @@ const LOG_STARTS_QUICK: Duration = Duration::from_millis(5);
 const LOG_STARTS_PAUSE_FACTOR: u32 = 8;
 const LOG_STARTS_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How many steps of backlogs run at a time: enough to keep the disk busy during each one's commit.
-const BACKLOG_THREADS_MAX: usize = 3;
+/// How many steps of backlogs run at a time. One keeps the disk busy during the other's commit; more only delay other fsyncs.
+const BACKLOG_THREADS_MAX: usize = 2;
 /// One of this many tasks may be a chore while flushes wait. Near the disk's cap they always do.
 const CHORE_TURNS: u64 = 16;
 
@@ -152,7 +153,7 @@ impl FlushQueue {
             state.small_flushes.push(log);
             &self.0.wake_journal
         } else {
-            state.flushes.push(log.partition().topic.clone(), log);
+            push(&mut state.flushes, log);
             &self.0.wake
         }
     }
@@ -268,7 +269,7 @@ impl FlushQueue {
     /// Passes flushes on to the threads that sync the logs' own files.
     fn flush_directly(&self, logs: impl Iterator<Item = Arc<Log>>) {
         for log in logs {
-            self.lock().flushes.push(log.partition().topic.clone(), log);
+            push(&mut self.lock().flushes, log);
             self.0.wake.notify_one();
         }
     }
@@ -309,7 +310,7 @@ impl FlushQueue {
             let done = match task {
                 // This is decided only now, because a log grows while it is in the queue.
                 Task::Flush if log.has_bulk_flush() => {
-                    self.lock().backlogs.push(log.partition().topic.clone(), log);
+                    push(&mut self.lock().backlogs, log);
                     continue;
                 }
                 Task::Flush | Task::FlushBacklog => {
@@ -417,6 +418,10 @@ impl FlushQueue {
 #[expect(clippy::disallowed_methods, reason = "pauses of the threads, and a metric of the disk")]
 fn now() -> Instant {
     Instant::now()
+}
+
+fn push(queue: &mut TopicTurns<Arc<Log>>, log: Arc<Log>) {
+    queue.push(log.partition().topic.clone(), log.is_awaited(), log);
 }
 
 fn is_chores_turn(state: &State<Log>) -> bool {

@@ -28,7 +28,7 @@ pub(crate) struct Queues<L> {
 }
 
 pub(super) struct State<L> {
-    /// Flushes that a client waits for; each log at most once.
+    /// Flushes of the logs' own files; each log at most once.
     pub(super) flushes: TopicTurns<Arc<L>>,
     /// Requested flushes that are small enough for the journal, the file through which many logs share one
     /// sync.

@@ -98,6 +98,7 @@ pub(crate) struct FlushState {
     /// The batches that were appended since a requested flush last began.
     new_batches: AtomicU64,
     pub(super) backlog: Mutex<Option<Counted>>,
+    pub(super) is_awaited: AtomicBool,
     /// A deferred flush was requested and has not been passed on.
     soon: AtomicBool,
     /// A background task was requested and has not started.
@@ -129,6 +130,7 @@ impl FlushState {
             request: AtomicU8::default(),
             new_batches: AtomicU64::default(),
             backlog: Mutex::default(),
+            is_awaited: AtomicBool::new(true),
             soon: AtomicBool::default(),
             chore_requested: AtomicBool::default(),
             listener: Mutex::default(),

@@ -186,6 +186,9 @@ pub struct FetchedRecords {
     /// The fetch stays pending, and its next answer has the records after these.
     #[prost(message, optional, tag = "7")]
     pub continuation: ::core::option::Option<Continuation>,
+    /// No producer waits for these records, so their flush is not urgent. Leaders before 0.6.0 never set it.
+    #[prost(bool, tag = "8")]
+    pub is_acknowledged: bool,
 }
 /// Where a fetch goes on. A follower whose next fetch differs from this, or that has ignored an answer, uses a new id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -440,6 +443,9 @@ pub struct MeasureDisksResponse {
     /// The highest value if a disk is demoted.
     #[prost(uint64, tag = "1")]
     pub sync_micros: u64,
+    /// The bytes per second that the busiest disk has recently fsynced. Brokers before 0.6.0 do not send it.
+    #[prost(uint64, optional, tag = "2")]
+    pub sync_rate: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PingRequest {

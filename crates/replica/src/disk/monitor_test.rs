@@ -4,8 +4,13 @@ use super::*;
 
 const FAST_PEERS: [Option<u64>; 2] = [Some(1_000), Some(4_000)];
 
+fn idle(sync_micros: &[Option<u64>]) -> Vec<Option<PeerDisks>> {
+    let disks = |sync_micros| PeerDisks { sync_micros, sync_rate: Some(0) };
+    sync_micros.iter().map(|micros| micros.map(disks)).collect()
+}
+
 fn synced(millis: u64) -> DiskSample {
-    DiskSample { oldest_call: 0, sync_micros: Some(millis * 1_000) }
+    DiskSample { sync_micros: Some(millis * 1_000), ..DiskSample::default() }
 }
 
 /// A disk that has been busy and fast for a while.
@@ -24,14 +29,14 @@ fn until_demoted(
 ) -> Option<u64> {
     let demoted = (1..=480).find(|number| {
         monitor.on_sample(sample(*number));
-        monitor.on_peer_latencies(peers);
+        monitor.on_peer_latencies(&idle(peers));
         monitor.health().is_demoted()
     });
     demoted.map(|samples| samples * 250)
 }
 
 fn hang(number: u64) -> DiskSample {
-    DiskSample { oldest_call: number, sync_micros: None }
+    DiskSample { oldest_call: number, ..DiskSample::default() }
 }
 
 /// One sync after the other, each as long as this many samples.
@@ -39,6 +44,7 @@ fn slow(samples: u64) -> impl Fn(u64) -> DiskSample {
     move |number| DiskSample {
         oldest_call: number % samples + 1,
         sync_micros: number.is_multiple_of(samples).then_some(samples * 250_000),
+        written_bytes: 0,
     }
 }
 
@@ -113,7 +119,7 @@ fn a_slow_disk_returns_only_if_the_others_are_as_slow() {
         for _ in 0..2 * PROBATION {
             monitor.on_sample(synced(400));
             if monitor.wants_comparison() {
-                monitor.on_peer_latencies(&peers);
+                monitor.on_peer_latencies(&idle(&peers));
             }
         }
         assert_eq!(!monitor.health().is_demoted(), returns, "{peers:?}");
@@ -143,7 +149,7 @@ fn syncs_that_wait_for_the_cpu_do_not_make_a_disk_slow() {
     let symptom = |millis: u64, is_late| {
         let mut monitor = DiskMonitor::new(3_000);
         for _ in 0..WINDOW {
-            monitor.on_sample(DiskSample { oldest_call: 0, sync_micros: Some(millis * 1_000) });
+            monitor.on_sample(synced(millis));
             if is_late {
                 monitor.on_late_sample();
             }
@@ -152,4 +158,42 @@ fn syncs_that_wait_for_the_cpu_do_not_make_a_disk_slow() {
     };
     assert_eq!(symptom(500, true), None);
     assert_eq!([symptom(500, false), symptom(2_500, true)], [Some(DiskSymptom::Slow); 2]);
+}
+
+#[test]
+fn a_saturated_disk_is_demoted_only_if_a_faster_one_has_a_comparable_load() {
+    let is_demoted = |own_mib: u64, millis, peer_mib: [Option<u64>; 2]| {
+        let peers =
+            peer_mib.map(|mib| Some(PeerDisks { sync_micros: 1_000, sync_rate: mib.map(|mib| mib << 20) }));
+        let mut monitor = healthy();
+        (0..480).any(|_| {
+            monitor.on_sample(DiskSample { written_bytes: (own_mib << 20) / 4, ..synced(millis) });
+            monitor.on_peer_latencies(&peers);
+            monitor.health().is_demoted()
+        })
+    };
+    assert!(!is_demoted(25, 600, [Some(0), Some(5)]));
+    assert!(is_demoted(25, 600, [Some(0), Some(25)]));
+    assert!(is_demoted(25, 600, [Some(0), None]), "the load of an older broker is unknown");
+    assert!(is_demoted(1, 600, [Some(0); 2]), "this load saturates no disk");
+    assert!(is_demoted(25, 2_500, [Some(0); 2]), "no load explains this latency");
+}
+
+#[test]
+fn a_backlog_excuses_slow_syncs_only_while_it_does_not_grow() {
+    let is_demoted = |burst_mib: fn(u64) -> u64| {
+        let peers = [Some(PeerDisks { sync_micros: 1_000, sync_rate: Some(30 << 20) }); 2];
+        let mut monitor = healthy();
+        monitor.burst_bytes = burst_mib(0) << 20;
+        (1..=48).any(|number| {
+            monitor.on_sample(DiskSample { written_bytes: (30 << 20) / 4, ..synced(600) });
+            monitor
+                .on_logs(LogsSample { synced_bytes: (15 << 20) / 4, burst_bytes: burst_mib(number) << 20 });
+            monitor.on_peer_latencies(&peers);
+            monitor.health().is_demoted()
+        })
+    };
+    assert!(is_demoted(|number| 64 + 4 * number));
+    assert!(!is_demoted(|number| 1_000 - 4 * number));
+    assert!(!is_demoted(|_| 1_000));
 }

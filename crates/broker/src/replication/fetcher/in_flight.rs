@@ -6,7 +6,8 @@
 //!
 //! A response may say that the leader *continues* its fetch: the leader assumes that the follower appends all
 //! records, and sends the next ones without waiting for a request. If the replica's next fetch is the assumed
-//! one, it reuses the id on the wire, and is sent only once it has flushed records to report.
+//! one, it reuses the id on the wire, and is sent only once it has flushed records to report. After records that are
+//! already acknowledged it is sent at once: the leader would otherwise run out of credits during a slow flush.
 
 use std::collections::VecDeque;
 
@@ -48,6 +49,15 @@ enum Stage {
     Continued,
 }
 
+/// The fetch that the leader has assumed after a response.
+#[derive(Debug)]
+struct Assumed {
+    key: PartitionKey,
+    fetch: FollowerFetch,
+    /// No producer waits for the records of that response.
+    is_acknowledged: bool,
+}
+
 /// All fetches that wait for one leader broker; at most one of each partition.
 #[derive(Debug)]
 pub(crate) struct InFlightFetches<P> {
@@ -62,7 +72,7 @@ pub(crate) struct InFlightFetches<P> {
     /// id on the wire, others 0.
     flushed: HashMap<PartitionKey, (u64, FollowerFetch)>,
     /// What the leader has assumed for ids on the wire whose replica has not fetched again yet.
-    assumed: HashMap<u64, (PartitionKey, FollowerFetch)>,
+    assumed: HashMap<u64, Assumed>,
     last_wire_id: u64,
     memory: BatchMemory,
 }
@@ -113,18 +123,19 @@ impl<P> InFlightFetches<P> {
         let added =
             InFlightFetch { key, partition, id, fetch, granted_bytes, stage: Stage::Unsent, parts: None };
         if let Some(&wire_id) = self.by_partition.get(&key)
-            && let Some((_, assumed)) = self.assumed.remove(&wire_id)
+            && let Some(assumed) = self.assumed.remove(&wire_id)
             && admission == Admission::Free
-            && is_as_assumed(&fetch, &assumed)
+            && is_as_assumed(&fetch, &assumed.fetch)
         {
             self.by_wire_id.insert(wire_id, InFlightFetch { stage: Stage::Continued, ..added });
             // If neither holds, a flush is in progress, and `report_flushed` sends the fetch when that ends.
             let has_changed =
-                fetch.flushed_offset > assumed.flushed_offset || fetch.flushed_offset == fetch.offset;
-            if has_changed {
+                fetch.flushed_offset > assumed.fetch.flushed_offset || fetch.flushed_offset == fetch.offset;
+            let is_due = has_changed || assumed.is_acknowledged;
+            if is_due {
                 self.flushed.insert(key, (wire_id, fetch));
             }
-            return has_changed;
+            return is_due;
         }
         self.last_wire_id += 1;
         let wire_id = self.last_wire_id;
@@ -160,9 +171,16 @@ impl<P> InFlightFetches<P> {
     }
 
     /// Notes that the leader continues `answered`, which had this id on the wire.
-    pub(crate) fn on_continued(&mut self, wire_id: u64, answered: &InFlightFetch<P>, at: pb::Continuation) {
+    pub(crate) fn on_continued(
+        &mut self,
+        wire_id: u64,
+        answered: &InFlightFetch<P>,
+        at: pb::Continuation,
+        is_acknowledged: bool,
+    ) {
         self.by_partition.insert(answered.key, wire_id);
-        self.assumed.insert(wire_id, (answered.key, continued(&answered.fetch, at)));
+        let fetch = continued(&answered.fetch, at);
+        self.assumed.insert(wire_id, Assumed { key: answered.key, fetch, is_acknowledged });
     }
 
     pub(crate) fn has_held(&self) -> bool {
@@ -223,7 +241,7 @@ impl<P> InFlightFetches<P> {
         self.flushed.clear();
         self.unsent.clear();
         self.held.clear();
-        for (_, (key, _)) in self.assumed.drain() {
+        for (_, Assumed { key, .. }) in self.assumed.drain() {
             self.by_partition.remove(&key);
         }
         for fetch in self.by_wire_id.values_mut() {
@@ -250,7 +268,7 @@ impl<P> InFlightFetches<P> {
     /// Drops a response that no fetch waits for, and forgets the fetch that the leader has assumed. Later
     /// responses with this id would leave a gap in the log.
     fn ignore(&mut self, wire_id: u64) {
-        if let Some((key, _)) = self.assumed.remove(&wire_id) {
+        if let Some(Assumed { key, .. }) = self.assumed.remove(&wire_id) {
             self.by_partition.remove(&key);
         }
     }

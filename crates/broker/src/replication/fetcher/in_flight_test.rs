@@ -180,11 +180,15 @@ fn what_waits_for_a_dead_leader_stays_bounded() {
 
 /// Answers the first fetch of partition 0 from offset 10 with records up to 12, and continues it.
 fn continued_fetches() -> InFlightFetches<()> {
+    continued_after(false)
+}
+
+fn continued_after(is_acknowledged: bool) -> InFlightFetches<()> {
     let mut fetches = InFlightFetches::new(BatchMemory::new(0));
     fetches.add(key(0), (), FetchId(1), fetch(10), Admission::Free);
     assert_eq!(sent(&mut fetches), [(1, 10)]);
     let answered = fetches.take(1).unwrap();
-    fetches.on_continued(1, &answered, pb::Continuation { offset: 12, last_epoch: -1 });
+    fetches.on_continued(1, &answered, pb::Continuation { offset: 12, last_epoch: -1 }, is_acknowledged);
     fetches
 }
 
@@ -208,6 +212,13 @@ fn a_continued_fetch_is_sent_only_with_an_acknowledgement() {
     assert!(fetches.add(key(0), (), FetchId(2), flushed(12), Admission::Free));
     assert_eq!(reports(&mut fetches), [(1, None)]);
     assert!(fetches.cancel(key(0), FetchId(2)));
+}
+
+#[test]
+fn after_acknowledged_records_the_credits_are_renewed_before_the_flush_ends() {
+    let mut fetches = continued_after(true);
+    assert!(fetches.add(key(0), (), FetchId(2), fetch(12), Admission::Free));
+    assert_eq!(reports(&mut fetches), [(1, Some(0))]);
 }
 
 #[test]

@@ -492,6 +492,7 @@ impl SessionTask {
             continues,
             removed_end,
             continuation,
+            is_acknowledged,
         } = records;
         let mut state = self.session.state();
         let received = state.fetches.receive(fetch_id, batches, continues)?;
@@ -500,7 +501,7 @@ impl SessionTask {
             self.on_deferred(wire_id, size);
         } else if let Received::Whole(fetch, batches) = received {
             if let Some(at) = continuation {
-                state.fetches.on_continued(fetch_id, &fetch, at);
+                state.fetches.on_continued(fetch_id, &fetch, at, is_acknowledged);
             }
             drop(state);
             if self.context.is_throttled(&fetch.partition) {
@@ -517,6 +518,7 @@ impl SessionTask {
                 log_start_offset: Offset(log_start_offset),
                 log_end_offset: log_end_offset.map(Offset),
                 removed_end: Offset(removed_end),
+                is_acknowledged,
             };
             fetch.partition.on_fetch_answer(fetch.id, outcome);
         }

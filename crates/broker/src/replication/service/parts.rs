@@ -70,9 +70,14 @@ impl Parts {
                 if context.is_throttled(partition, fetch.broker) {
                     context.throttle.take(part.len());
                 }
+                let is_acknowledged = !partition.log().is_awaited();
                 response(
                     self.fetch_id,
-                    pb::FetchedRecords { continues, ..records(part, &self.bounds, *removed_end) },
+                    pb::FetchedRecords {
+                        continues,
+                        is_acknowledged,
+                        ..records(part, &self.bounds, *removed_end)
+                    },
                 )
             }
             Content::State(state) => {

@@ -60,6 +60,7 @@ pub(super) fn records(batches: Bytes, bounds: &FetchBounds, removed_end: Offset)
         continues: false,
         removed_end: removed_end.0,
         continuation: None,
+        is_acknowledged: false,
     }
 }
 

@@ -513,7 +513,12 @@ impl FollowerSession {
                 self.others.on_response(is_large);
                 let credits = if is_large { 0 } else { pending.credits.saturating_sub(1) };
                 let pending = PendingFetch { credits, ..pending };
-                let records = pb::FetchedRecords { continuation, ..records(batches, &bounds, removed_end) };
+                let is_acknowledged = !followed.partition.log().is_awaited();
+                let records = pb::FetchedRecords {
+                    continuation,
+                    is_acknowledged,
+                    ..records(batches, &bounds, removed_end)
+                };
                 match continuation {
                     Some(at) => self.continue_at(key, at, pending, response(id, records)),
                     None => self.finish(key, response(id, records)),

@@ -1,6 +1,7 @@
 //! The writes and syncs that are in progress on one disk.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use klamm_replica::DiskSample;
@@ -17,7 +18,11 @@ enum CallKind {
 /// The calls in progress on one disk. The lock is never held during a call, so samples do not wait for the
 /// disk.
 #[derive(Debug, Default)]
-pub(super) struct DiskCalls(Mutex<State>);
+pub(super) struct DiskCalls {
+    state: Mutex<State>,
+    /// Since the last sample.
+    written_bytes: AtomicU64,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -33,7 +38,7 @@ struct Pending<'a>(&'a DiskCalls, (u64, CallKind));
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        let pending = &mut self.0.0.lock().pending;
+        let pending = &mut self.0.state.lock().pending;
         if let Some(index) = pending.iter().position(|call| *call == self.1) {
             pending.swap_remove(index);
         }
@@ -46,18 +51,23 @@ impl DiskCalls {
         call()
     }
 
+    /// A [write](Self::write) that returns how many bytes it has written.
+    pub(super) fn write_bytes(&self, call: impl FnOnce() -> io::Result<usize>) -> io::Result<usize> {
+        self.write(call).inspect(|bytes| _ = self.written_bytes.fetch_add(*bytes as u64, Ordering::Relaxed))
+    }
+
     pub(super) fn sync(&self, call: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let _pending = self.begin(CallKind::Sync);
         let begun = Instant::now();
         call()?;
-        let (count, total) = &mut self.0.lock().syncs;
+        let (count, total) = &mut self.state.lock().syncs;
         *count = count.saturating_add(1);
         *total += begun.elapsed();
         Ok(())
     }
 
     fn begin(&self, kind: CallKind) -> Pending<'_> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let call = (state.samples, kind);
         state.pending.push(call);
         Pending(self, call)
@@ -65,7 +75,7 @@ impl DiskCalls {
 
     /// Takes a sample. Also returns how many samples have seen the oldest write.
     pub(super) fn sample(&self) -> (DiskSample, u64) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.samples += 1;
         let (count, total) = std::mem::take(&mut state.syncs);
         let sync_micros = total.checked_div(count).and_then(|mean| u64::try_from(mean.as_micros()).ok());
@@ -74,6 +84,8 @@ impl DiskCalls {
             calls.map(|(began, _)| state.samples - began).max().unwrap_or(0)
         };
         let oldest_write = oldest(CallKind::Write);
-        (DiskSample { oldest_call: oldest_write.max(oldest(CallKind::Sync)), sync_micros }, oldest_write)
+        let oldest_call = oldest_write.max(oldest(CallKind::Sync));
+        let written_bytes = self.written_bytes.swap(0, Ordering::Relaxed);
+        (DiskSample { oldest_call, sync_micros, written_bytes }, oldest_write)
     }
 }

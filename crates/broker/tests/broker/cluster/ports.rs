@@ -203,7 +203,15 @@ async fn answer(theirs: &PartitionHandle, fetch: &FollowerFetch) -> Result<Fetch
     let (high_watermark, log_start_offset) = (bounds.high_watermark, bounds.log_start_offset);
     let log_end_offset = Some(bounds.log_end_offset);
     let removed_end = theirs.log().removed_end();
-    Ok(FetchOutcome::Records { records, high_watermark, log_start_offset, log_end_offset, removed_end })
+    let is_acknowledged = !theirs.log().is_awaited();
+    Ok(FetchOutcome::Records {
+        records,
+        high_watermark,
+        log_start_offset,
+        log_end_offset,
+        removed_end,
+        is_acknowledged,
+    })
 }
 
 /// The controller's response to a proposal.

@@ -52,3 +52,24 @@ fn print_syncs(bounds: &[SyncBound], out: &mut impl Write) -> io::Result<()> {
     writeln!(out, "  advice    {ADVICE}")?;
     writeln!(out, "  manual    {MANUAL_PAGE}#{}", SyncBound::CODE)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_saturated_volume_gets_a_note() {
+        let printed = |caps: &[(BrokerId, u64)]| {
+            let mut out = Vec::new();
+            print_caps(&caps.iter().copied().collect(), &mut out).unwrap();
+            String::from_utf8(out).unwrap()
+        };
+        assert_eq!(printed(&[]), "");
+        let note = printed(&[(BrokerId(2), 25 << 20)]);
+        assert!(
+            note.contains("broker 2 has a volume that is always busy, and fsyncs about 25 MiB/s"),
+            "{note}"
+        );
+        assert!(note.ends_with("#volume-bound\n"), "{note}");
+    }
+}

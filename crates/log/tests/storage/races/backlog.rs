@@ -1,13 +1,13 @@
 //! Flushes of a log whose appends are far ahead of its disk.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, Operation};
-use klamm_log::{Flusher, Log, LogConfig};
+use klamm_log::{FlushListener, Flusher, Log, LogConfig};
 use klamm_types::Offset;
 
-use super::bed::{Disk, NOW, append, eventually, large_batch};
+use super::bed::{Disk, NOW, append, create, eventually, large_batch};
 use super::hooked_fs::Moment;
 
 /// Appends 24 MB, which is a backlog on any disk.
@@ -65,6 +65,49 @@ fn one_request_flushes_a_whole_backlog_also_after_a_truncation() {
     assert!(log.wait_flushed(Offset(120), Duration::from_secs(60)));
     eventually(|| log.log_dir().backlog_bytes() == 0);
     assert_eq!(disk.cut(&CrashPlan::nothing_pending()).open().0.log_end_offset(), Offset(120));
+}
+
+#[test]
+fn an_awaited_backlog_does_not_wait_for_a_turn_of_each_other_one() {
+    let disk = Disk::new(LogConfig::default());
+    let manager = disk.manage();
+    let config = |number| LogConfig { write_caching: number < 3, ..LogConfig::default() };
+    let logs: Vec<_> = (0..7).map(|number| create(&manager, number, &config(number))).collect();
+    let order = Arc::new(Mutex::new(Vec::new()));
+    for (number, log) in logs.iter().enumerate() {
+        burst(log);
+        log.set_awaited(number < 3 || number == 6);
+        let order = Arc::clone(&order);
+        log.set_flush_listener(FlushListener(Arc::new(move |_| order.lock().unwrap().push(number))));
+    }
+    let flusher = Flusher::start("flush", 1, None).unwrap();
+    // The thread cannot get past its first step until all logs are queued.
+    let held = order.lock().unwrap();
+    logs.iter().for_each(|log| flusher.queue().request(log));
+    drop(held);
+    assert!(logs.iter().all(|log| log.wait_flushed(Offset(80), Duration::from_secs(60))));
+    let order = order.lock().unwrap();
+    let steps = order.iter().filter(|number| **number == 6).count();
+    assert!(steps > 1 && !order[2 * steps + 1..].contains(&6), "{order:?}");
+}
+
+#[test]
+fn only_a_burst_of_acknowledged_records_exempts_an_awaited_log_from_small_steps() {
+    for (bursts, is_burst_awaited, is_cut) in [(2, false, true), (3, false, false), (3, true, true)] {
+        let disk = Disk::new(LogConfig::default());
+        let manager = disk.manage();
+        let logs: Vec<_> =
+            (0..=bursts).map(|number| create(&manager, number, &LogConfig::default())).collect();
+        for log in &logs[1..] {
+            burst(log);
+            log.set_awaited(is_burst_awaited);
+            assert!(log.backlog_bytes() > 0);
+        }
+        for _ in 0..20 {
+            append(&logs[0], large_batch(300_000)).unwrap();
+        }
+        assert_eq!(logs[0].flush_step().unwrap(), is_cut, "{bursts} bursts, awaited: {is_burst_awaited}");
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Simulates disks that hang or are slow, and lets the real `DiskMonitor` judge them.
 
 use klamm_control::{OfflineReplica, OfflineReport};
-use klamm_replica::{DiskHealth, DiskMonitor, DiskSample};
+use klamm_replica::{DiskHealth, DiskMonitor, DiskSample, PeerDisks};
 use klamm_types::{BrokerId, PartitionId};
 
 use super::{Happening, World};
@@ -54,7 +54,11 @@ impl Syncs {
             ended.fold((0, 0), |(count, total), (began, end)| (count + 1, total + end - began));
         let oldest_us = self.pending.iter().map(|(began, _)| now_us - began).max().unwrap_or(0);
         let oldest_call = oldest_us.div_ceil(monitor.interval_ms() * 1_000);
-        monitor.on_sample(DiskSample { oldest_call, sync_micros: total.checked_div(count) });
+        monitor.on_sample(DiskSample {
+            oldest_call,
+            sync_micros: total.checked_div(count),
+            written_bytes: 0,
+        });
         monitor
     }
 }
@@ -119,7 +123,9 @@ pub(super) fn sample_disks(world: &mut World) {
             world.broker_mut(id).syncs.probe_ends_us = now_us + takes_us;
         }
         if wants_comparison {
-            let peers = peer_latencies(world, id);
+            let disks = |sync_micros| PeerDisks { sync_micros, sync_rate: Some(0) };
+            let peers: Vec<_> =
+                peer_latencies(world, id).into_iter().map(|micros| micros.map(disks)).collect();
             world.broker_mut(id).syncs.monitor.iter_mut().for_each(|(_, own)| own.on_peer_latencies(&peers));
         }
         act_on_health(world, id);
