@@ -18,15 +18,16 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # All campaigns together take longer than a job may. `cargo xtask soak --list` names them.
-        part: [1, 2, 3]
+        # With the builds, one job would come too close to its time limit. `cargo xtask soak --list` names them.
+        part: [1, 2]
     steps:
       - uses: actions/checkout@v4
         with:
           # The rolling upgrade builds the last release from the history.
           fetch-depth: 0
       - uses: ./.github/actions/prepare
-      - run: .ci/run soak --part ${{ matrix.part }}/3
+      # The capped volumes of `bursts` need cgroup v1, and this runner has only v2.
+      - run: .ci/run soak --part ${{ matrix.part }}/2 --skip bursts
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

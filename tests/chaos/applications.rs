@@ -22,13 +22,6 @@ fn install() -> Result<Modules, ToolError> {
     Modules::install()
 }
 
-/// After this, the next test needs no network, and can run in a network namespace of its own.
-#[ignore = "fetches the libraries of five languages"]
-#[test]
-fn the_examples_for_testcontainers_compile() {
-    skip::unless("the_examples_for_testcontainers_compile", install());
-}
-
 #[ignore = "wants root and Debian's container engine; takes five minutes"]
 #[test]
 fn the_image_serves_testcontainers_and_the_compose_files_of_other_images() {

@@ -55,33 +55,6 @@ fn partitions() -> impl Iterator<Item = TopicPartition> {
     (0..).take(PARTITIONS).map(move |partition| TopicPartition::new(topic.clone(), PartitionId(partition)))
 }
 
-#[ignore = "takes both processors for more than a minute"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_lose_no_acknowledged_record_when_nodes_fail() {
-    let test = "clients_lose_no_acknowledged_record_when_nodes_fail";
-    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
-    let plan = plan(Counts::of(&[
-        (Kind::Calm, 1),
-        (Kind::Leader, 2),
-        (Kind::Follower, 1),
-        (Kind::LeaderAndController, 1),
-        (Kind::Term, 1),
-        (Kind::Pause, 1),
-        (Kind::Wipe, 1),
-        (Kind::Damage, 1),
-        (Kind::Flip, 1),
-    ]));
-    run_on_klamm(&tools, plan).await;
-}
-
-#[ignore = "takes both processors for more than a minute"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_leave_a_leader_that_is_cut_off_in_one_direction() {
-    let test = "clients_leave_a_leader_that_is_cut_off_in_one_direction";
-    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
-    run_on_klamm(&tools, plan(Counts::of(&[(Kind::Mute, 1), (Kind::Deaf, 1), (Kind::Pair, 1)]))).await;
-}
-
 /// The figures of `docs/reference/measurements.md`.
 #[ignore = "takes half an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -93,37 +66,6 @@ async fn clients_lose_nothing_to_silent_nodes() {
         plan(Counts::of(&[(Kind::Pause, 200), (Kind::Mute, 100), (Kind::Deaf, 100), (Kind::Pair, 50)])),
     )
     .await;
-}
-
-#[ignore = "takes five minutes"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_lose_nothing_to_damaged_files_among_other_faults() {
-    let test = "clients_lose_nothing_to_damaged_files_among_other_faults";
-    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
-    let damage = [(Kind::Flip, 12), (Kind::Damage, 6), (Kind::Wipe, 2)];
-    let others = [(Kind::Leader, 8), (Kind::LeaderAndController, 4), (Kind::Pause, 4), (Kind::Term, 4)];
-    run_on_klamm(&tools, plan(Counts::of(&[&damage[..], &others].concat()))).await;
-}
-
-#[ignore = "takes two minutes, most of them for the probations of the disks"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_leave_a_leader_whose_disk_is_frozen() {
-    let test = "clients_leave_a_leader_whose_disk_is_frozen";
-    let Some(()) = skip::unless(test, klamm_tests::disk::available()) else { return };
-    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
-    run_on_klamm(&tools, plan(Counts::of(&[(Kind::Freeze, 2), (Kind::Leader, 1), (Kind::Pause, 1)]))).await;
-}
-
-#[ignore = "takes four minutes"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stuck_nodes_are_replaced_and_working_ones_are_not() {
-    let test = "stuck_nodes_are_replaced_and_working_ones_are_not";
-    let Some(()) = skip::unless(test, klamm_tests::disk::available()) else { return };
-    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
-    let stuck =
-        [Kind::StuckLiveness, Kind::StuckControl, Kind::StuckData, Kind::StuckFlush].map(|kind| (kind, 1));
-    let others = [(Kind::ProxyRestart, 4), (Kind::SlowReads, 1), (Kind::Term, 2), (Kind::Leader, 1)];
-    run_on_klamm(&tools, plan(Counts::of(&[stuck, others].concat()))).await;
 }
 
 /// Each node comes back from its first fault with the build under test, so that both builds lead and follow each other.

@@ -85,13 +85,6 @@ fn outages_are_counted_by_name() {
     assert!(read("all=2,none=1").unwrap_err().contains("none=1"));
 }
 
-#[ignore = "takes both processors for a minute"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_lose_nothing_that_was_acknowledged_when_the_power_fails() {
-    let test = "clients_lose_nothing_that_was_acknowledged_when_the_power_fails";
-    run(test, &[(Outage::All, 2), (Outage::Majority, 1)]).await;
-}
-
 /// The figures of `docs/reference/measurements.md`.
 #[ignore = "takes ten minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

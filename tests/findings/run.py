@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import SCENARIOS, Cluster, Scenario
@@ -50,8 +51,8 @@ def passes(scenario: Scenario, args: argparse.Namespace) -> bool:
         shutil.rmtree(path)
         print(f"ok {scenario.name} ({took})", flush=True)
     else:
-        print(*(path / "trace").read_text().splitlines()[-40:], sep="\n")
-        print(f"FAILED {scenario.name} ({took}); its files are in {path}", flush=True)
+        end = (path / "trace").read_text().splitlines()[-40:]
+        print("\n".join([*end, f"FAILED {scenario.name} ({took}); its files are in {path}"]), flush=True)
     return done.returncode == 0
 
 
@@ -60,6 +61,7 @@ def main() -> int:
     parser.add_argument("names", nargs="+", help="scenarios, codes, files of scenarios without .py, `gate` or `soak`")
     parser.add_argument("-v", "--verbose", action="store_true", help="print each command")
     parser.add_argument("--limit", type=int, default=400, help="the seconds after which a scenario counts as hung")
+    parser.add_argument("--jobs", type=int, default=1, help="how many scenarios run at a time")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     args = parser.parse_args()
     for file in sorted(Path(__file__).with_name("scenarios").glob("*.py")):
@@ -73,8 +75,9 @@ def main() -> int:
     if args.inside:
         play(chosen[0], args.inside, args.limit)
         return 0
-    failed = [one for one in chosen if not passes(one, args)]
-    return 1 if failed else 0
+    with ThreadPoolExecutor(args.jobs) as threads:
+        results = list(threads.map(lambda one: passes(one, args), chosen))
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":

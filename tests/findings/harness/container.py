@@ -1,6 +1,6 @@
 """A real memory limit for a node."""
 
-import os
+import tempfile
 from pathlib import Path
 
 from .node import Node
@@ -22,8 +22,8 @@ class Container:
         parent, limit = parent_cgroup()
         self.node = node
         self.peak_mib = 0
-        self.path = parent / f"klamm-{os.getpid()}-{node.host}"
-        self.path.mkdir()
+        # Scenarios that run at the same time have the same process ids and hosts.
+        self.path = Path(tempfile.mkdtemp(prefix="klamm-", dir=parent))
         (self.path / limit).write_text(str(mib << 20))
         node.launcher = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self.path / "cgroup.procs")]
 

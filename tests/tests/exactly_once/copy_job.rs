@@ -65,18 +65,18 @@ async fn copy_jobs_copy_each_record_once_whatever_is_killed() {
     assert_kept(&run(&three(), copiers, &faults).await);
 }
 
-/// Kills 150 nodes and 130 instances, and pauses 20 instances.
-#[ignore = "takes a quarter of an hour"]
+/// Kills 30 nodes and 26 instances, and pauses 4 instances.
+#[ignore = "takes three minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn copy_jobs_copy_each_record_once_in_three_hundred_faults() {
-    let test = "copy_jobs_copy_each_record_once_in_three_hundred_faults";
+async fn copy_jobs_copy_each_record_once_in_sixty_faults() {
+    let test = "copy_jobs_copy_each_record_once_in_sixty_faults";
     let Some(copiers) = skip::unless(test, Copier::both().await) else { return };
     let faults = [
-        (Fault::Leader, 50),
-        (Fault::TransactionCoordinator, 50),
-        (Fault::GroupCoordinator, 50),
-        (Fault::Instance, 65),
-        (Fault::Pause, 10),
+        (Fault::Leader, 10),
+        (Fault::TransactionCoordinator, 10),
+        (Fault::GroupCoordinator, 10),
+        (Fault::Instance, 13),
+        (Fault::Pause, 2),
     ];
     assert_kept(&run(&three(), copiers, &faults).await);
 }

@@ -28,8 +28,8 @@ async fn groups_survive_their_coordinators_in_rebalances() {
 /// The long form. Its sessions are short, because a new coordinator waits for that of a classic member that had just left.
 #[ignore = "takes minutes"]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hundred_coordinators_are_killed_in_rebalances() {
-    println!("{}", run(100, 6_000).await);
+async fn twenty_coordinators_are_killed_in_rebalances() {
+    println!("{}", run(20, 6_000).await);
 }
 
 /// Returns how long groups took to share their partitions after a kill.

@@ -61,6 +61,7 @@ fn run_scenarios(test: &str, tier: &str) {
         runner.env("KLAMM_PROMETHEUS", files.join("usr/bin/prometheus"));
     }
     runner.arg(workspace().join("tests/findings/run.py")).arg(tier).env("KLAMM_BIN", binary().unwrap());
+    runner.arg(if tier == "soak" { "--jobs=2" } else { "--jobs=1" });
     assert!(runner.status().unwrap().success());
 }
 

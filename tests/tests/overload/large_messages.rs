@@ -2,7 +2,7 @@
 
 use klamm_tests::scripts::run_isolated;
 use klamm_tests::tools::PythonEnvironment;
-use klamm_tests::{disk, skip};
+use klamm_tests::{disk, rounds, skip};
 
 #[ignore = "a long campaign"]
 #[test]
@@ -11,8 +11,10 @@ fn large_messages_cause_no_oom_kill() {
     let Some(()) = skip::unless(test, disk::available()) else { return };
     let python = PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.1"]);
     let Some(python) = skip::unless(test, python) else { return };
-    for mib in ["256", "1024", "4096"] {
-        let status = run_isolated(python.command().args(["tests/memory/large_messages.py", mib]));
+    let mib_max = rounds::number_in("KLAMM_MEMORY_MIB_MAX").unwrap_or(u64::MAX);
+    for mib in [256_u64, 1024, 4096].into_iter().filter(|mib| *mib <= mib_max) {
+        let status =
+            run_isolated(python.command().arg("tests/memory/large_messages.py").arg(mib.to_string()));
         assert!(status.unwrap().success(), "with {mib} MiB");
     }
 }

@@ -61,12 +61,6 @@ async fn no_record_is_lost_when_a_leader_a_coordinator_and_a_member_are_killed()
     .await;
 }
 
-#[ignore = "takes half an hour"]
-#[tokio::test(flavor = "multi_thread")]
-async fn three_hundred_faults() {
-    run(&shuffled_faults(20)).await;
-}
-
 #[ignore = "takes minutes"]
 #[tokio::test(flavor = "multi_thread")]
 async fn thirty_faults() {

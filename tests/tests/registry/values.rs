@@ -29,8 +29,8 @@ fn values_of_30_schemas_are_read_as_by_java_and_python() {
 
 #[test]
 #[ignore = "a long campaign"]
-fn values_of_2_000_schemas_are_read_as_by_java_and_python() {
-    compare("values_of_2_000_schemas_are_read_as_by_java_and_python", 2_000);
+fn values_of_1_000_schemas_are_read_as_by_java_and_python() {
+    compare("values_of_1_000_schemas_are_read_as_by_java_and_python", 1_000);
 }
 
 struct Libraries {

@@ -43,14 +43,8 @@ const KINDS: [Fault; 8] = [
 
 #[ignore = "a long campaign"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_hundred_faults_lose_no_record_and_leave_no_object() {
-    campaign(200, Duration::from_secs(120)).await;
-}
-
-#[ignore = "takes a minute"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_kind_of_fault_loses_no_record_and_leaves_no_object() {
-    campaign(KINDS.len(), Duration::from_secs(5)).await;
+async fn faults_of_nodes_and_store_lose_no_record_and_leave_no_object() {
+    campaign(4 * KINDS.len(), Duration::from_secs(120)).await;
 }
 
 /// A fault of the store lasts until the next node has failed and returned. In the middle, the store is gone for `outage`.

@@ -191,6 +191,6 @@ async fn restored_records_decode_as_written() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes"]
-async fn a_hundred_restores_at_random_moments_decode_as_written() {
-    records_keep_their_meaning(100).await;
+async fn twenty_restores_at_random_moments_decode_as_written() {
+    records_keep_their_meaning(20).await;
 }

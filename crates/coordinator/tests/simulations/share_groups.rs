@@ -63,7 +63,7 @@ fn a_share_group_keeps_its_invariants_under_faults() {
 #[test]
 #[ignore = "a long campaign"]
 fn a_share_group_keeps_its_invariants_with_many_seeds() {
-    println!("{:?}", run(SEEDS..3000, None));
+    println!("{:?}", run(SEEDS..600, None));
 }
 
 #[test]

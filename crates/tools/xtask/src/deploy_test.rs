@@ -17,6 +17,16 @@ use crate::workspace::Workspace;
 
 const DASHBOARD: &str = "dashboard::each_query_of_the_dashboard_has_data_under_load";
 
+/// The ignored tests that the parts run, as `module::function`.
+pub(crate) const TESTS: [&str; 6] = [
+    DASHBOARD,
+    packages::CARRIES_A_RECORD,
+    containers::COMPILED_INSIDE,
+    containers::COMPILED_HERE,
+    containers::APPLICATIONS,
+    containers::SYSTEMD,
+];
+
 /// The command line of `deploy-test`.
 #[derive(Args)]
 pub(crate) struct Options {
@@ -85,22 +95,4 @@ fn test_command(workspace: &Workspace, program: &Path, test: &str) -> Command {
     // This test was requested explicitly, so a skip is an error.
     cargo.env("KLAMM_BIN", program).env("KLAMM_NO_SKIPS", "1");
     cargo
-}
-
-/// A name that selects no test would pass.
-#[test]
-fn the_tests_are_there() {
-    let chaos = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/chaos");
-    for test in [
-        DASHBOARD,
-        packages::CARRIES_A_RECORD,
-        containers::COMPILED_INSIDE,
-        containers::COMPILED_HERE,
-        containers::APPLICATIONS,
-        containers::SYSTEMD,
-    ] {
-        let (module, name) = test.split_once("::").unwrap();
-        let source = std::fs::read_to_string(chaos.join(module).with_extension("rs")).unwrap();
-        assert!(source.contains(&format!("fn {name}()")), "{test}");
-    }
 }

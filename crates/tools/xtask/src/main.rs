@@ -69,7 +69,7 @@ enum Verb {
     DeployTest(deploy_test::Options),
     /// Regenerates the code of Kafka's messages from their listing, and of gRPC from `proto/`
     Codegen(codegen::Options),
-    /// Checks layers, purity, cycles, sizes, names, texts and manifests
+    /// Checks layers, purity, cycles, sizes, names, texts, manifests and ignored tests
     Tidy,
     /// Runs the tests with known bugs, one at a time, and checks that they fail
     Mutants(mutants::Options),

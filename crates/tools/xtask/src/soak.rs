@@ -1,7 +1,7 @@
 //! `cargo xtask soak`: every long campaign, with one table of results.
 //!
-//! Results are kept for the state of the sources that they were found on. A second run on the same sources goes on
-//! with the campaigns that have not passed, so a run may be interrupted or given a time budget.
+//! Each pass is kept with the revision that it has tested. A second run goes on with the campaigns that have not passed
+//! on the current revision, so a run may be interrupted or given a time budget.
 
 mod campaigns;
 mod results;
@@ -15,13 +15,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 
-use self::campaigns::{CAMPAIGNS, Campaign, Part};
-use self::results::{Outcome, Results};
-use self::work::{LongTests, Work};
+pub(crate) use self::campaigns::CAMPAIGNS;
+use self::campaigns::{Campaign, Part};
+use self::results::{Results, Status};
+pub(crate) use self::work::Work;
 use crate::command::{self, cargo, stdout_of};
-use crate::system_tests;
 use crate::verdict::count_passed;
 use crate::workspace::Workspace;
+
+const PROFILE: &str = "ci";
 
 /// The command line of `soak`.
 #[derive(Args)]
@@ -29,12 +31,18 @@ pub(crate) struct Options {
     /// Only these campaigns, in their usual order
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = campaigns::parse_name)]
     only: Vec<&'static str>,
+    /// Leave these campaigns out
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = campaigns::parse_name)]
+    skip: Vec<&'static str>,
     /// Only one of several shares of the campaigns, such as 2/3
     #[arg(long, value_name = "N/COUNT", value_parser = Part::parse, default_value = "1/1")]
     part: Part,
     /// Start no campaign that is expected to end later than this many minutes from now
     #[arg(long, value_name = "N")]
     minutes: Option<u64>,
+    /// Do not repeat the campaigns that have passed on other sources, such as those before a fix
+    #[arg(long, conflicts_with = "again")]
+    keep_outdated: bool,
     /// Also run the campaigns that have passed on these sources
     #[arg(long)]
     again: bool,
@@ -42,7 +50,7 @@ pub(crate) struct Options {
     #[arg(long)]
     list: bool,
     /// The profile of the programs and the tests
-    #[arg(long, value_name = "NAME", default_value = "ci")]
+    #[arg(long, value_name = "NAME", default_value = PROFILE)]
     profile: String,
 }
 
@@ -50,47 +58,65 @@ pub(crate) struct Options {
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     let directory = workspace.target.join("soak");
     fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
-    let sources = format!("{} {}", state_of_sources(&workspace.root)?, options.profile);
-    let mut results = Results::load(directory.join("results.json"), sources);
-    let is_chosen = |campaign: &&Campaign| options.only.is_empty() || options.only.contains(&campaign.name);
+    let mut results = Results::load(directory.join("results.json"));
+    let revision = || revision(&workspace.root, &options.profile);
     let in_part = CAMPAIGNS.iter().enumerate().filter(|(index, _)| options.part.has(*index));
-    let chosen: Vec<_> = in_part.map(|(_, campaign)| campaign).filter(is_chosen).collect();
+    let chosen: Vec<_> =
+        in_part.map(|(_, campaign)| campaign).filter(|one| options.selects(one.name)).collect();
     let runner = Runner { workspace, directory: &directory, profile: &options.profile };
     let start = Instant::now();
     for campaign in chosen.iter().filter(|_| !options.list) {
-        let left = options.minutes.map(|all| Duration::from_secs(60 * all).saturating_sub(start.elapsed()));
-        if !is_due(campaign, results.of(campaign.name).filter(|_| !options.again), left) {
+        let before = revision()?;
+        if !options.is_due(campaign, results.status(campaign.name, &before), start.elapsed()) {
             continue;
         }
         println!("==> {}: {} (about {} min)", campaign.name, campaign.what, campaign.minutes);
         let begun = Instant::now();
-        let result = runner.run(campaign);
-        if let Err(error) = &result {
-            println!("{}: {error:#}", campaign.name);
-        }
-        results
-            .store(campaign.name, Outcome { passed: result.is_ok(), seconds: begun.elapsed().as_secs() })?;
+        let result = runner.run(campaign).inspect_err(|error| println!("{}: {error:#}", campaign.name));
+        // If the sources have changed meanwhile, the campaign may have tested a mixture of both revisions.
+        let after = revision()?;
+        let tested = if after == before { after } else { format!("{before}..{after}") };
+        results.store(campaign.name, result.is_ok().then_some(tested), begun.elapsed().as_secs())?;
     }
-    print!("\n{}", results.table(&chosen));
-    let has_failed = |campaign: &&&Campaign| results.of(campaign.name).is_some_and(|outcome| !outcome.passed);
-    let failed: Vec<_> = chosen.iter().filter(has_failed).map(|campaign| campaign.name).collect();
+    let current = revision()?;
+    print!("\n{}", results.table(CAMPAIGNS, &current));
+    let has_failed = |name: &&str| results.status(name, &current) == Status::Failed;
+    let failed: Vec<_> = chosen.iter().map(|campaign| campaign.name).filter(has_failed).collect();
     ensure!(options.list || failed.is_empty(), "failed: {}; see {}", failed.join(", "), directory.display());
     Ok(())
 }
 
-/// Whether a campaign runs now. One that does not fit the budget makes way for shorter ones.
-fn is_due(campaign: &Campaign, earlier: Option<Outcome>, time_left: Option<Duration>) -> bool {
-    let fits = time_left.is_none_or(|left| Duration::from_secs(60 * campaign.minutes) <= left);
-    fits && !earlier.is_some_and(|outcome| outcome.passed)
+impl Options {
+    fn selects(&self, campaign: &str) -> bool {
+        (self.only.is_empty() || self.only.contains(&campaign)) && !self.skip.contains(&campaign)
+    }
+
+    /// Whether a campaign runs now. One that does not fit the budget makes way for shorter ones.
+    fn is_due(&self, campaign: &Campaign, status: Status, elapsed: Duration) -> bool {
+        let fits = self.minutes.is_none_or(|all| elapsed.as_secs() + 60 * campaign.minutes <= 60 * all);
+        fits && match status {
+            Status::NotRun | Status::Failed => true,
+            Status::Outdated => !self.keep_outdated,
+            Status::Passed => self.again,
+        }
+    }
 }
 
-/// The tree of the tracked files, with their uncommitted changes.
-fn state_of_sources(root: &Path) -> anyhow::Result<String> {
+/// Names what a campaign tests: the commit, then the tree of any uncommitted changes to tracked files, then any
+/// profile but the usual one.
+fn revision(root: &Path, profile: &str) -> anyhow::Result<String> {
     let git = |args: &[&str]| stdout_of(Command::new("git").current_dir(root).args(args));
+    let short = |object: &str| git(&["rev-parse", "--short=8", object]).map(|id| id.trim().to_owned());
+    let mut revision = short("HEAD")?;
     // Makes a commit that nothing refers to, and prints nothing if there are no changes.
     let changed = git(&["-c", "user.name=soak", "-c", "user.email=soak", "stash", "create"])?;
-    let commit = Some(changed.trim()).filter(|commit| !commit.is_empty()).unwrap_or("HEAD");
-    Ok(git(&["rev-parse", &format!("{commit}^{{tree}}")])?.trim().to_owned())
+    if !changed.trim().is_empty() {
+        revision += &format!("+{}", short(&format!("{}^{{tree}}", changed.trim()))?);
+    }
+    if profile != PROFILE {
+        revision += &format!("/{profile}");
+    }
+    Ok(revision)
 }
 
 struct Runner<'a> {
@@ -105,17 +131,15 @@ impl Runner<'_> {
         let path = self.directory.join(format!("{}.log", campaign.name));
         let log = File::create(&path).with_context(|| path.display().to_string())?;
         let mut command = self.command(&campaign.work)?;
+        // The result is stored for these sources, so no other program may stand in for them.
+        command.env_remove("KLAMM_BIN");
         // A campaign that lacks a tool has shown nothing.
         command.env("KLAMM_NO_SKIPS", "1").stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let status = command.status().context("cargo")?;
         ensure!(status.success(), "{status}; the output is in {}", path.display());
-        if let Work::Tests(tests) | Work::Upgrade(_, tests) = &campaign.work {
+        if let Work::Tests(tests) = &campaign.work {
             let passed = count_passed(&String::from_utf8_lossy(&fs::read(&path)?));
-            ensure!(
-                passed >= tests.names.len().max(1),
-                "only {passed} tests have the names {:?}",
-                tests.names
-            );
+            ensure!(passed >= tests.names.len(), "only {passed} tests have the names {:?}", tests.names);
         }
         Ok(())
     }
@@ -123,9 +147,19 @@ impl Runner<'_> {
     fn command(&self, work: &Work) -> anyhow::Result<Command> {
         let mut command = cargo(&self.workspace.root);
         match work {
-            Work::Tests(tests) | Work::Upgrade(_, tests) => {
-                command.args(self.cargo_test(tests)).args(["--nocapture", "--test-threads", "1"]);
-                command.args(self.filters(tests)?);
+            Work::Tests(tests) => {
+                command.args(["test", "--locked", "--profile", self.profile, "--package", tests.package]);
+                command.arg(tests.binary.map_or("--lib".to_owned(), |binary| format!("--test={binary}")));
+                command.args([
+                    "--",
+                    "--ignored",
+                    "--nocapture",
+                    &format!("--test-threads={}", tests.threads),
+                ]);
+                command.args(tests.names).envs(tests.variables.iter().copied());
+                if let Some(commit) = tests.release {
+                    command.env("KLAMM_OLD_BIN", self.released_program(commit)?);
+                }
             }
             Work::Simulation(args) => {
                 command.args(["run", "--locked", "--profile", self.profile, "--package", "klamm-sim", "--"]);
@@ -133,33 +167,7 @@ impl Runner<'_> {
             }
             Work::Xtask(args) => _ = command.arg("xtask").args(*args),
         }
-        if let Work::Upgrade(commit, _) = work {
-            command.env("KLAMM_OLD_BIN", self.released_program(commit)?);
-        }
         Ok(command)
-    }
-
-    /// Cargo's arguments for all ignored tests in the binaries that contain `tests`.
-    fn cargo_test(&self, tests: &LongTests) -> Vec<&str> {
-        let binaries = match tests.package {
-            system_tests::PACKAGE => &[system_tests::BINARY],
-            _ => tests.programs,
-        };
-        let mut args = vec!["test", "--locked", "--profile", self.profile, "--package", tests.package];
-        args.extend(binaries.iter().flat_map(|binary| ["--test", *binary]));
-        args.extend(["--", "--ignored"]);
-        args
-    }
-
-    /// The arguments that select `tests` in those binaries.
-    fn filters(&self, tests: &LongTests) -> anyhow::Result<Vec<String>> {
-        if tests.package != system_tests::PACKAGE {
-            return Ok(tests.names.iter().copied().map(str::to_owned).collect());
-        }
-        let listing = stdout_of(cargo(&self.workspace.root).args(self.cargo_test(tests)).arg("--list"))?;
-        let selected = system_tests::select(&listing, tests.programs, tests.names);
-        ensure!(!selected.is_empty(), "no test in {:?} has the names {:?}", tests.programs, tests.names);
-        Ok(["--exact"].into_iter().chain(selected).map(str::to_owned).collect())
     }
 
     /// Builds a release from the history, once.
@@ -181,16 +189,51 @@ impl Runner<'_> {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        options: Options,
+    }
 
     #[test]
     fn a_campaign_runs_until_it_has_passed_if_it_fits_the_budget() {
+        use Status::{Failed, NotRun, Outdated, Passed};
         let campaign = Campaign { name: "c", what: "", minutes: 10, work: Work::Xtask(&[]) };
-        let earlier = |passed| Some(Outcome { passed, seconds: 1 });
-        let minutes = |count: u64| Some(Duration::from_secs(60 * count));
-        assert!(is_due(&campaign, None, None));
-        assert!(is_due(&campaign, earlier(false), minutes(10)));
-        assert!(!is_due(&campaign, earlier(true), None));
-        assert!(!is_due(&campaign, None, minutes(9)));
+        let due = |line: &str| {
+            let options = Line::parse_from(line.split(' ')).options;
+            [NotRun, Failed, Outdated, Passed]
+                .map(|status| options.is_due(&campaign, status, Duration::from_secs(60)))
+        };
+        assert_eq!(due("soak --minutes 11"), [true, true, true, false]);
+        assert_eq!(due("soak --minutes 10"), [false; 4]);
+        assert_eq!(due("soak --keep-outdated"), [true, true, false, false]);
+        assert_eq!(due("soak --again"), [true; 4]);
+    }
+
+    #[test]
+    fn uncommitted_changes_and_another_profile_are_other_revisions() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let git =
+            |line: &str| stdout_of(Command::new("git").current_dir(root).args(line.split(' '))).unwrap();
+        let after_writing = |text| {
+            fs::write(root.join("file"), text).unwrap();
+            revision(root, PROFILE).unwrap()
+        };
+        fs::write(root.join("file"), "committed").unwrap();
+        git("init");
+        git("add file");
+        git("-c user.name=a -c user.email=a -c commit.gpgsign=false commit -m first");
+        let commit = revision(root, PROFILE).unwrap();
+        assert!(git("rev-parse HEAD").starts_with(&commit));
+        assert_eq!(revision(root, "dev").unwrap(), format!("{commit}/dev"));
+        let changed = after_writing("changed");
+        assert!(changed.starts_with(&format!("{commit}+")), "{changed}");
+        assert_ne!(after_writing("changed again"), changed);
+        assert_eq!(after_writing("changed"), changed);
     }
 }

@@ -16,16 +16,6 @@ pub(crate) fn areas(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
     Ok(modules.map(str::to_owned).collect())
 }
 
-/// The tests in the output of `--list` that are in one of `areas` and contain one of `names`, if there are any. The
-/// filters of `cargo test` cannot combine two conditions.
-pub(crate) fn select<'a>(listing: &'a str, areas: &[&str], names: &[&str]) -> Vec<&'a str> {
-    let is_named = |test: &str| names.is_empty() || names.iter().any(|name| test.contains(name));
-    let is_chosen = |test: &&str| {
-        test.split_once("::").is_some_and(|(area, rest)| areas.contains(&area) && is_named(rest))
-    };
-    listing.lines().filter_map(|line| line.strip_suffix(": test")).filter(is_chosen).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -39,13 +29,5 @@ mod tests {
             let name = entry.unwrap().path().file_stem().unwrap().to_string_lossy().into_owned();
             assert!(name == BINARY || areas.contains(&name), "{BINARY}.rs lacks `mod {name};`");
         }
-    }
-
-    #[test]
-    fn a_test_is_selected_by_both_area_and_name() {
-        let listing =
-            "clients::a::kills: test\nclients::pauses: test\nqueues::clients::kills: test\n\n3 tests\n";
-        assert_eq!(select(listing, &["clients"], &["kills"]), ["clients::a::kills"]);
-        assert_eq!(select(listing, &["clients"], &[]), ["clients::a::kills", "clients::pauses"]);
     }
 }

@@ -5,6 +5,7 @@
 
 mod cycles;
 mod features;
+mod ignored_tests;
 mod imports;
 mod layers;
 mod limits;
@@ -66,6 +67,7 @@ pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     findings.extend(top_level::check(&files));
     findings.extend(manifests::check(workspace, &files));
     findings.extend(mutant_names::check(&files));
+    findings.extend(ignored_tests::check(workspace, &files, &sources));
     findings.extend(features::check(&workspace.root)?);
     findings.sort();
     findings.dedup();

@@ -10,6 +10,7 @@ use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use klamm_protocol::{ApiKey, ErrorCode, Records};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::rounds;
 use klamm_types::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -27,13 +28,18 @@ async fn a_broker_that_is_held_for_a_moment_keeps_its_leaderships() {
 #[ignore = "takes an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn brokers_that_are_held_again_and_again_keep_their_leaderships() {
-    pulses(1, 3_600 * SECOND, Pulse::Held).await;
+    pulses(1, minutes_or(60), Pulse::Held).await;
 }
 
 #[ignore = "takes ten minutes, and root to starve others"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn brokers_that_are_starved_again_and_again_keep_their_leaderships() {
-    pulses(1, 600 * SECOND, Pulse::Starved).await;
+    pulses(1, minutes_or(10), Pulse::Starved).await;
+}
+
+/// `KLAMM_MINUTES` replaces the default.
+fn minutes_or(default: u64) -> Duration {
+    Duration::from_secs(60 * rounds::number_in("KLAMM_MINUTES").unwrap_or(default))
 }
 
 /// A short disturbance of a broker.

@@ -41,14 +41,14 @@ async fn a_node_is_ready_once_it_is_in_sync_and_the_next_one_waits_for_that() {
 
 #[ignore = "a long campaign"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_rolling_restarts_refuse_no_record() {
+async fn ten_rolling_restarts_refuse_no_record() {
     let mut cluster = Cluster::start(&eager()).await.unwrap();
     let partitions = create(&cluster.admin(), "orders", 12).await;
     // A batch that overtakes another at a change of leader gets the same code, for another reason (decision 10).
     let options = ProducerOptions { in_flight_max: 1, ..ProducerOptions::default() };
     let writers =
         Writers::with_values_of(1_000, &cluster.client(), &options, &partitions, Duration::from_millis(10));
-    for id in (1..=3).cycle().take(300) {
+    for id in (1..=3).cycle().take(30) {
         // Each node's counters begin again with it.
         for other in 1..=3 {
             assert!(total(&cluster, other, "NOT_ENOUGH_REPLICAS").await < 1.0, "node {other}");

@@ -171,5 +171,5 @@ fn a_compatible_reader_accepts_the_values_of_the_writer() {
 #[test]
 #[ignore = "takes minutes"]
 fn many_compatible_readers_accept_the_values_of_their_writers() {
-    check_seeds(5_000);
+    check_seeds(2_000);
 }

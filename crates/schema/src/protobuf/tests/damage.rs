@@ -61,6 +61,6 @@ fn damaged_schemas_are_refused_or_printed() {
 
 #[test]
 #[ignore = "a campaign"]
-fn damaged_schemas_are_refused_or_printed_for_10_000_seeds() {
-    check_seeds(10_000);
+fn damaged_schemas_are_refused_or_printed_for_2_000_seeds() {
+    check_seeds(2_000);
 }

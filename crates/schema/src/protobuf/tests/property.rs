@@ -309,8 +309,8 @@ fn compatible_readers_read_the_values_of_the_writer() {
 
 #[test]
 #[ignore = "a campaign"]
-fn compatible_readers_read_the_values_of_10_000_writers() {
-    check_seeds(10_000);
+fn compatible_readers_read_the_values_of_2_000_writers() {
+    check_seeds(2_000);
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub(super) enum Tier {
     Check,
     /// `cargo xtask system`.
     System,
-    /// `cargo xtask soak`, or `cargo xtask system` with the step as its area.
+    /// Only if it is named, as in `cargo xtask system fuzz`.
     Soak,
 }
 

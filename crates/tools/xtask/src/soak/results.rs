@@ -1,4 +1,4 @@
-//! The results of campaigns on one state of the sources, kept in a file.
+//! The last result of each campaign, and the revision on which it last passed, kept in a file.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,53 +9,83 @@ use serde::{Deserialize, Serialize};
 
 use super::campaigns::Campaign;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Outcome {
-    pub(super) passed: bool,
-    pub(super) seconds: u64,
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Status {
+    NotRun,
+    /// Its last run has failed, on any revision.
+    Failed,
+    /// Its last run has passed, but not on the current revision.
+    Outdated,
+    Passed,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
+struct Record {
+    /// Whether the last run has failed.
+    failed: bool,
+    /// How long the last run took.
+    seconds: u64,
+    last_passed_on: Option<String>,
+}
+
 pub(super) struct Results {
-    #[serde(skip)]
     file: PathBuf,
-    /// Identifies the sources and the profile.
-    sources: String,
-    outcomes: BTreeMap<String, Outcome>,
+    records: BTreeMap<String, Record>,
 }
 
 impl Results {
-    /// The results in `file` if they are of `sources`, otherwise none.
-    pub(super) fn load(file: PathBuf, sources: String) -> Self {
-        let stored = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice::<Self>(&bytes).ok());
-        let outcomes = stored.filter(|stored| stored.sources == sources).map(|stored| stored.outcomes);
-        Self { file, sources, outcomes: outcomes.unwrap_or_default() }
+    /// The results in `file`, or none if it is missing or has another format.
+    pub(super) fn load(file: PathBuf) -> Self {
+        let records = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        Self { file, records: records.unwrap_or_default() }
     }
 
-    pub(super) fn of(&self, name: &str) -> Option<Outcome> {
-        self.outcomes.get(name).copied()
+    pub(super) fn status(&self, name: &str, revision: &str) -> Status {
+        match self.records.get(name) {
+            None => Status::NotRun,
+            Some(record) if record.failed => Status::Failed,
+            Some(record) if record.last_passed_on.as_deref() == Some(revision) => Status::Passed,
+            Some(_) => Status::Outdated,
+        }
     }
 
-    pub(super) fn store(&mut self, name: &str, outcome: Outcome) -> anyhow::Result<()> {
-        self.outcomes.insert(name.to_owned(), outcome);
+    /// Stores a run, which has failed if `passed_on` is `None`.
+    pub(super) fn store(
+        &mut self,
+        name: &str,
+        passed_on: Option<String>,
+        seconds: u64,
+    ) -> anyhow::Result<()> {
+        let record = self.records.entry(name.to_owned()).or_default();
+        record.failed = passed_on.is_none();
+        record.seconds = seconds;
+        record.last_passed_on = passed_on.or(record.last_passed_on.take());
         let new = self.file.with_extension("new");
-        fs::write(&new, serde_json::to_vec_pretty(self)?).with_context(|| new.display().to_string())?;
+        fs::write(&new, serde_json::to_vec_pretty(&self.records)?)
+            .with_context(|| new.display().to_string())?;
         fs::rename(&new, &self.file).with_context(|| self.file.display().to_string())
     }
 
     /// One line for each campaign, with the time that it took or is expected to take.
-    pub(super) fn table(&self, campaigns: &[&Campaign]) -> String {
-        let mut text = format!("{:<14} {:<8} {:>7}  what\n", "campaign", "result", "minutes");
+    pub(super) fn table(&self, campaigns: &[Campaign], revision: &str) -> String {
+        let line = |[name, result, passed_on, minutes, what]: [&str; 5]| {
+            format!("{name:<16} {result:<8} {passed_on:<17} {minutes:>7}  {what}\n")
+        };
+        let mut text = line(["campaign", "result", "last passed on", "minutes", "what"]);
         for Campaign { name, what, minutes, .. } in campaigns {
-            let (result, minutes) = match self.of(name) {
-                None => ("not run", format!("~{minutes}")),
-                Some(Outcome { passed, seconds }) => {
-                    (if passed { "passed" } else { "FAILED" }, format!("{:.1}", seconds as f64 / 60.0))
-                }
+            let result = match self.status(name, revision) {
+                Status::NotRun => "not run",
+                Status::Failed => "FAILED",
+                Status::Outdated => "outdated",
+                Status::Passed => "passed",
             };
-            text += &format!("{name:<14} {result:<8} {minutes:>7}  {what}\n");
+            let record = self.records.get(*name);
+            let passed_on = record.and_then(|record| record.last_passed_on.as_deref()).unwrap_or("-");
+            let taken = record.map(|record| format!("{:.1}", record.seconds as f64 / 60.0));
+            text += &line([name, result, passed_on, &taken.unwrap_or(format!("~{minutes}")), what]);
         }
-        text
+        let passed = campaigns.iter().filter(|one| self.status(one.name, revision) == Status::Passed).count();
+        text + &format!("\n{passed} of {} campaigns have passed on {revision}\n", campaigns.len())
     }
 }
 
@@ -65,15 +95,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_outlast_a_run_but_not_a_change_of_the_sources() {
+    fn a_pass_is_remembered_but_counts_only_for_its_revision() {
         let directory = tempfile::tempdir().unwrap();
-        let load = |sources: &str| Results::load(directory.path().join("results.json"), sources.to_owned());
-        let outcome = Outcome { passed: false, seconds: 90 };
-        load("one").store(CAMPAIGNS[0].name, outcome).unwrap();
-        assert_eq!(load("one").of(CAMPAIGNS[0].name), Some(outcome));
-        assert_eq!(load("two").of(CAMPAIGNS[0].name), None);
-        let table = load("one").table(&[&CAMPAIGNS[0], &CAMPAIGNS[1]]);
-        let lines: Vec<_> = table.lines().collect();
-        assert!(lines[1].contains("FAILED       1.5") && lines[2].contains("not run"), "{table}");
+        let load = || Results::load(directory.path().join("results.json"));
+        let row = |revision| {
+            let table = load().table(&CAMPAIGNS[..1], revision);
+            table.lines().nth(1).unwrap().split_whitespace().skip(1).take(3).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(row("one"), "not run -");
+        load().store(CAMPAIGNS[0].name, Some("one".to_owned()), 90).unwrap();
+        assert_eq!([row("one"), row("two")], ["passed one 1.5", "outdated one 1.5"]);
+        load().store(CAMPAIGNS[0].name, None, 30).unwrap();
+        assert_eq!([row("one"), row("two")], ["FAILED one 0.5"; 2]);
     }
 }

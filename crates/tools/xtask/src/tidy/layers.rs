@@ -153,7 +153,7 @@ const TABLE: [Row; 34] = [
     row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, SECURITY, CLIENT, REGISTRY]),
     row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TIER]),
     // A tool that measures the program from outside; nothing uses it.
-    row(BENCH, 9, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT, TESTS]),
+    row(BENCH, 9, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT, PERF, TESTS]),
     row(KLAMM, 9, &[OS, TYPES, NODE, CLI, CONSOLE, REGISTRY, MIRROR]),
     // A tool: it sees no product crate but the basic types, and of those only tests see it.
     row(CODEGEN, 0, &[TYPES]),

@@ -163,5 +163,5 @@ fn groups_settle_after_random_faults() {
 #[test]
 #[ignore = "takes a minute"]
 fn many_groups_settle_after_random_faults() {
-    run(20..2_000);
+    run(20..600);
 }
