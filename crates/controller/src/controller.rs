@@ -31,8 +31,8 @@ use crate::metrics::{ControllerMetrics, ElectionCounter};
 use crate::options::{ControllerOptions, RaftTiming, raft_id};
 use crate::raft::transport::{CallTimeouts, RaftTransport};
 use crate::raft::{
-    ControllerNode, DeadLeader, LogReader, LogStore, LostRecord, MetadataStateMachine, Raft, SnapshotStore,
-    WatchReceiver as _, wait_until,
+    ControllerNode, DeadLeader, ElectionPause, LogReader, LogStore, LostRecord, MetadataStateMachine, Raft,
+    SnapshotStore, WatchReceiver as _, wait_until,
 };
 use crate::service::{self, ServiceDependencies};
 use crate::status::{ControllerStatus, QuorumRole};
@@ -232,8 +232,9 @@ async fn start_raft(
     options: &ControllerOptions,
     recovery_state: VoterRecoveryState,
     transport: RaftTransport,
-    (store, machine): (LogStore, MetadataStateMachine),
+    (mut store, machine): (LogStore, MetadataStateMachine),
 ) -> Result<Raft, StartError> {
+    store.election_pause = Arc::clone(&transport.election_pause);
     let (this, config) = (raft_id(options.node_id.0), Arc::new(raft_config(options, recovery_state)?));
     // Raft's tasks run on the runtime that creates it.
     let started = options.liveness_runtime().spawn(Raft::new(this, config, transport, store, machine)).await;
@@ -321,18 +322,20 @@ fn transport(
     identity: &NodeIdentity,
     dead_leader: &Arc<DeadLeader>,
 ) -> RaftTransport {
+    let timeouts = call_timeouts(options.timing);
     RaftTransport {
         identity: identity.clone(),
         channels: options.channels.clone().running_on(&options.liveness_runtime(), &Handle::current()),
-        timeouts: call_timeouts(options.timing),
+        timeouts,
         dead_leader: Arc::clone(dead_leader),
+        election_pause: Arc::new(ElectionPause::new(timeouts.append)),
         foreign: Arc::new(LogLimiter::new(FOREIGN_INTERVAL)),
     }
 }
 
 fn call_timeouts(timing: RaftTiming) -> CallTimeouts {
     let election = timing.election_timeout_max();
-    CallTimeouts { short: election * 2, append: election * 4 }
+    CallTimeouts { short: election * 2, append: election * 4, vote: election * 16 }
 }
 
 fn active_settings(options: &ControllerOptions) -> ActiveSettings {

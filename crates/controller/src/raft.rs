@@ -12,6 +12,7 @@
 //! ```
 
 mod dead_leader;
+mod election_pause;
 mod entry;
 mod envelope;
 mod error;
@@ -27,6 +28,7 @@ mod vote;
 pub(crate) mod wire;
 
 pub(crate) use dead_leader::DeadLeader;
+pub(crate) use election_pause::ElectionPause;
 pub use entry::{BLANK_CONTROL_TYPE, ENTRY_BYTES_MAX, MEMBERSHIP_CONTROL_TYPE};
 pub use error::{EntryError, EnvelopeError, LogStoreError};
 pub(crate) use io_thread::{IoProgress, LostRecord};

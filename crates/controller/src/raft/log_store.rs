@@ -19,7 +19,9 @@ use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
+use super::election_pause::ElectionPause;
 use super::entry::{self, offset_of};
 use super::error::LogStoreError;
 use super::io_thread::{COMMITTED_LAG_MAX, Command, Done, IoProgress, IoThread, LostRecord, remove_before};
@@ -63,6 +65,8 @@ pub struct LogStore {
     unfinished: Option<oneshot::Receiver<Result<(), LogStoreError>>>,
     /// The committed index when it was last requested to be written.
     requested_committed: u64,
+    /// Learns how long each vote took to save.
+    pub(crate) election_pause: Arc<ElectionPause>,
 }
 
 impl LogStore {
@@ -138,7 +142,10 @@ impl LogStore {
         }
         let thread = IoThread::start(Arc::clone(&shared), lock, state.committed)?;
         let requested_committed = state.committed.map_or(0, |committed| committed.index);
-        Ok((Self { shared, thread, unfinished: None, requested_committed }, report))
+        Ok((
+            Self { shared, thread, unfinished: None, requested_committed, election_pause: Arc::default() },
+            report,
+        ))
     }
 
     /// The underlying log, for tools and metrics. Only this store may change it.
@@ -263,7 +270,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote = *vote;
-        Ok(self.call(|done| Command::SaveVote(vote, done)).await?)
+        let begin = Instant::now();
+        self.call(|done| Command::SaveVote(vote, done)).await?;
+        self.election_pause.on_vote_saved(begin.elapsed());
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {

@@ -26,9 +26,9 @@ use openraft::type_config::alias::SnapshotOf;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-use super::DeadLeader;
 use super::types::{ControllerNode, TypeConfig, Vote};
 use super::wire::{self, WireError};
+use super::{DeadLeader, ElectionPause};
 
 /// How many parts of a snapshot are encoded in advance of the network.
 const SNAPSHOT_PARTS_AHEAD: usize = 2;
@@ -37,10 +37,12 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CallTimeouts {
-    /// For votes and the start of a transfer. On a long link, it must leave time to connect.
+    /// For pre-votes and the start of a transfer. On a long link, it must leave time to connect.
     pub(crate) short: Duration,
     /// For appends, which wait for a disk, and for heartbeats, whose late responses still count.
     pub(crate) append: Duration,
+    /// For votes, which wait for two fsyncs. Only a new election could repeat the call.
+    pub(crate) vote: Duration,
 }
 
 /// Creates connections to controllers.
@@ -51,6 +53,7 @@ pub(crate) struct RaftTransport {
     pub(crate) timeouts: CallTimeouts,
     /// Whether this node knows that the leader is dead; included in its vote requests.
     pub(crate) dead_leader: Arc<DeadLeader>,
+    pub(crate) election_pause: Arc<ElectionPause>,
     /// Limits log lines about controllers of another cluster or quorum, since every call to them fails.
     pub(crate) foreign: Arc<LogLimiter>,
 }
@@ -167,9 +170,13 @@ impl Connection {
         pre_vote: bool,
         leader_is_dead: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        if pre_vote && self.transport.election_pause.is_on() {
+            return Err(withheld("an election is in progress"));
+        }
         let mut client = self.raft_client()?;
         let message = wire::vote_request_to_pb(request, self.header(), pre_vote, leader_is_dead);
-        let deadline = Deadline::after(self.transport.timeouts.short);
+        let timeouts = self.transport.timeouts;
+        let deadline = Deadline::after(if pre_vote { timeouts.short } else { timeouts.vote });
         let answer = deadline.run(client.vote(deadline.request(message))).await;
         let answer = answer.map_err(|error| self.failed(&error))?;
         wire::vote_response_from_pb(answer).map_err(|error| senseless(&error))
@@ -221,6 +228,11 @@ fn senseless(error: &WireError) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(error))
 }
 
+/// A call that was not sent.
+fn withheld(reason: &'static str) -> RPCError<TypeConfig> {
+    RPCError::Unreachable(Unreachable::new(&std::io::Error::other(reason)))
+}
+
 impl RaftNetworkV2<TypeConfig> for Connection {
     type SnapshotData = MetadataImage;
 
@@ -256,8 +268,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         // On a long link, openraft's timer expires in the middle of the election that the leader watch holds. A
         // second election would depose its winner.
         if self.transport.dead_leader.is_before(request.vote.leader_id.term) {
-            let reason = std::io::Error::other("the leader watch holds an election");
-            return Err(RPCError::Unreachable(Unreachable::new(&reason)));
+            return Err(withheld("the leader watch holds an election"));
         }
         self.ask_vote(&request, true, false).await
     }

@@ -135,6 +135,7 @@ impl RaftRpc for RaftService {
         let term = vote.vote.leader_id.term;
         let dead = leader_is_dead && self.leader_is_dead(term).await;
         let response = match (pre_vote, dead) {
+            (true, _) if self.dependencies.transport.election_pause.is_on() => self.rejection().await?,
             (true, true) => self.would_grant(&vote).await?,
             (true, false) => raft.pre_vote(vote).await.map_err(stopped)?,
             (false, dead) => {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use klamm_controller::RaftTiming;
 use klamm_log::fs::CrashPlan;
 use klamm_metadata::MetadataImage;
 use klamm_rpc::RpcError;
@@ -25,6 +26,22 @@ fn a_leader_whose_process_is_gone_is_replaced_without_waiting_for_its_silence() 
         cluster.kill(active);
         accepted(cluster.submit(set("m", "without", &active.to_string())));
         cluster.start_node(active);
+    }
+}
+
+#[test]
+fn a_leader_is_elected_although_saving_a_vote_outlasts_the_election_timeout() {
+    for voters in [3, 5] {
+        let mut cluster =
+            Cluster::start_with(voters, |options| options.timing = RaftTiming::of_election_timeout(500));
+        let last = accepted(cluster.submit(set("m", "k", "v")));
+        for id in 1..=voters {
+            cluster.wait_for(id, |status| status.committed_end_offset > last);
+        }
+        *cluster.vote_delay.lock() = Duration::from_secs(1);
+        cluster.kill(cluster.active());
+        accepted(cluster.submit(set("m", "k", "after")));
+        *cluster.vote_delay.lock() = Duration::ZERO;
     }
 }
 

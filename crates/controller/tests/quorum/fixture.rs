@@ -21,6 +21,7 @@ use klamm_rpc::stubs::controller::v1::quorum_client::QuorumClient;
 use klamm_rpc::stubs::metadata::v1::metadata_feed_client::MetadataFeedClient;
 use klamm_rpc::{ChannelPool, Deadline, NodeAddress, RpcError, ServerConfig, TrafficClass, serve};
 use klamm_types::{BrokerId, Offset};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -28,6 +29,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use crate::ports::free_address;
+use crate::slow_fs::SlowFs;
 
 /// The timeout of every wait, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -115,6 +117,8 @@ pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) addresses: BTreeMap<i32, NodeAddress>,
     pub(crate) disks: BTreeMap<i32, MemoryFs>,
+    /// How long each of these disks takes to save a vote.
+    pub(crate) vote_delay: Arc<Mutex<Duration>>,
     /// Directories on real disks, for tests that measure memory, which in-memory disks would distort.
     real_disks: Option<TempDir>,
     pub(crate) founders: Vec<i32>,
@@ -155,6 +159,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             addresses: (1..=count).map(|id| (id, free_address())).collect(),
             disks: (1..=count).map(|id| (id, disk())).collect(),
+            vote_delay: Arc::default(),
             real_disks: None,
             founders: (1..=count).collect(),
             auto_join: false,
@@ -179,7 +184,8 @@ impl Cluster {
 
     pub(crate) fn options(&self, id: i32) -> ControllerOptions {
         let voter = |id: &i32| Voter { id: BrokerId(*id), address: self.addresses[id].clone() };
-        let memory = || Arc::new(self.disks[&id].clone());
+        let memory =
+            || Arc::new(SlowFs { disk: self.disks[&id].clone(), delay: Arc::clone(&self.vote_delay) });
         let log_dir = match self.real_directory(id) {
             Some(path) => LogDir::new(Arc::new(RealFs), &path, FileCache::new(100)),
             None => LogDir::new(memory(), Path::new("/data"), FileCache::new(100)),

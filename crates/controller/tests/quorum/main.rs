@@ -13,4 +13,5 @@ mod forgetting;
 mod ports;
 mod refusals;
 mod size;
+mod slow_fs;
 mod voters;
