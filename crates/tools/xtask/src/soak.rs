@@ -20,10 +20,14 @@ use self::campaigns::{Campaign, Part};
 use self::results::{Results, Status};
 pub(crate) use self::work::Work;
 use crate::command::{self, cargo, stdout_of};
+use crate::system_tests;
 use crate::verdict::count_passed;
 use crate::workspace::Workspace;
 
 const PROFILE: &str = "ci";
+/// Cargo chooses the dependencies' features by the selected packages. With one package at a time, it would compile
+/// most crates again for each.
+const WORKSPACE: &str = "--workspace";
 
 /// The command line of `soak`.
 #[derive(Args)]
@@ -131,8 +135,6 @@ impl Runner<'_> {
         let path = self.directory.join(format!("{}.log", campaign.name));
         let log = File::create(&path).with_context(|| path.display().to_string())?;
         let mut command = self.command(&campaign.work)?;
-        // The result is stored for these sources, so no other program may stand in for them.
-        command.env_remove("KLAMM_BIN");
         // A campaign that lacks a tool has shown nothing.
         command.env("KLAMM_NO_SKIPS", "1").stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let status = command.status().context("cargo")?;
@@ -148,8 +150,14 @@ impl Runner<'_> {
         let mut command = cargo(&self.workspace.root);
         match work {
             Work::Tests(tests) => {
-                command.args(["test", "--locked", "--profile", self.profile, "--package", tests.package]);
-                command.arg(tests.binary.map_or("--lib".to_owned(), |binary| format!("--test={binary}")));
+                command.args(["test", "--locked", "--profile", self.profile]);
+                match tests.binary {
+                    Some(binary) => command.args([WORKSPACE, "--test", binary]),
+                    None => command.args(["--package", tests.package, "--lib"]),
+                };
+                if tests.package == system_tests::PACKAGE {
+                    command.env("KLAMM_BIN", self.program("klamm", system_tests::BINARY)?);
+                }
                 command.args([
                     "--",
                     "--ignored",
@@ -162,12 +170,22 @@ impl Runner<'_> {
                 }
             }
             Work::Simulation(args) => {
-                command.args(["run", "--locked", "--profile", self.profile, "--package", "klamm-sim", "--"]);
-                command.args(*args);
+                command = Command::new(self.program("klamm-sim", "seeds")?);
+                command.current_dir(&self.workspace.root).args(*args);
             }
-            Work::Xtask(args) => _ = command.arg("xtask").args(*args),
+            // The result is stored for these sources, so no other program may stand in for them.
+            Work::Xtask(args) => _ = command.env_remove("KLAMM_BIN").arg("xtask").args(*args),
         }
         Ok(command)
+    }
+
+    /// Builds a program together with a test binary, so that both use the same builds of their dependencies.
+    fn program(&self, name: &str, test_binary: &str) -> anyhow::Result<PathBuf> {
+        let mut build = cargo(&self.workspace.root);
+        build.args(["build", "--locked", "--quiet", "--profile", self.profile, WORKSPACE]);
+        command::run(build.args(["--bin", name, "--test", test_binary]))?;
+        let directory = if self.profile == "dev" { "debug" } else { self.profile };
+        Ok(self.workspace.target.join(directory).join(name))
     }
 
     /// Builds a release from the history, once.
