@@ -52,8 +52,12 @@ const GROWTH: u64 = 8;
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
 /// Fewer written bytes per second saturate no healthy disk.
 const SATURATING_RATE_MIN: u64 = 2 << 20;
-/// A disk that fsyncs this percentage of another one's write rate carries a comparable load.
+/// A disk that carries this percentage of another one's write rate has a comparable load.
 const COMPARABLE_PERCENT: u64 = 75;
+/// Writes that go on for this long (1 min) reach the disk even without an fsync.
+const STEADY: u64 = 240;
+/// A disk is far behind if its backlog exceeds what it fsyncs in this many seconds.
+const FAR_BEHIND_SECONDS: u64 = 10;
 
 /// What a disk did since the previous sample.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -78,8 +82,8 @@ pub struct LogsSample {
 pub struct PeerDisks {
     /// See [`DiskMonitor::latency_micros`].
     pub sync_micros: u64,
-    /// See [`DiskMonitor::sync_rate`]; `None` if the broker does not measure it.
-    pub sync_rate: Option<u64>,
+    /// See [`DiskMonitor::carried_rate`]; `None` if the broker does not measure it.
+    pub carried_rate: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -146,8 +150,12 @@ pub struct DiskMonitor {
     late_samples: u64,
     /// Moving averages: the written and the fsynced bytes per second, and the backlog of a burst.
     write_rate: u64,
+    steady_write_rate: u64,
     sync_rate: u64,
     burst_bytes: u64,
+    /// Whether the disk was far behind when its syncs last ended. The kernel then writes the backlog too, which can block
+    /// all other calls for seconds.
+    was_far_behind: bool,
     demoted_for: Option<DiskSymptom>,
     symptom_at: u64,
     returned_at: Option<u64>,
@@ -164,8 +172,10 @@ impl DiskMonitor {
             syncs: VecDeque::new(),
             late_samples: 0,
             write_rate: 0,
+            steady_write_rate: 0,
             sync_rate: 0,
             burst_bytes: 0,
+            was_far_behind: false,
             demoted_for: None,
             symptom_at: 0,
             returned_at: None,
@@ -182,7 +192,9 @@ impl DiskMonitor {
         self.now += 1;
         self.late_samples = (self.late_samples << 1) & ((1 << WINDOW) - 1);
         self.oldest_call = sample.oldest_call;
-        self.write_rate = averaged(self.write_rate, sample.written_bytes * 1_000 / self.interval_ms, WINDOW);
+        let written = sample.written_bytes * 1_000 / self.interval_ms;
+        self.write_rate = averaged(self.write_rate, written, WINDOW);
+        self.steady_write_rate = averaged(self.steady_write_rate, written, STEADY);
         if let Some(micros) = sample.sync_micros {
             self.synced_at = self.now;
             self.syncs.push_back((self.now, micros));
@@ -208,6 +220,9 @@ impl DiskMonitor {
         self.burst_bytes = averaged(self.burst_bytes, logs.burst_bytes, GROWTH);
         if (1..=self.burst_bytes + GROWTH_BYTES_MIN).contains(&logs.burst_bytes) {
             self.on_late_sample();
+        }
+        if self.stalled() == 0 {
+            self.was_far_behind = logs.burst_bytes > self.sync_rate * FAR_BEHIND_SECONDS;
         }
     }
 
@@ -262,12 +277,13 @@ impl DiskMonitor {
         let comparable = self.write_rate / 100 * COMPARABLE_PERCENT;
         self.write_rate >= SATURATING_RATE_MIN
             && self.measured_micros() <= self.interval_ms * 1_000 * BUSY_FACTOR
-            && faster.iter().all(|peer| peer.sync_rate.is_some_and(|rate| rate < comparable))
+            && faster.iter().all(|peer| peer.carried_rate.is_some_and(|rate| rate < comparable))
     }
 
-    /// The fsynced bytes per second. Bytes in the page cache would not show what the disk can take.
-    pub fn sync_rate(&self) -> u64 {
-        self.sync_rate
+    /// The bytes per second that are fsynced, or steadily written. A burst into the page cache does not show what the disk
+    /// can take.
+    pub fn carried_rate(&self) -> u64 {
+        self.sync_rate.max(self.steady_write_rate)
     }
 
     /// How long a sync takes: the median, or as long as the disk has been standing still. A demoted disk
@@ -277,7 +293,8 @@ impl DiskMonitor {
     }
 
     fn measured_micros(&self) -> u64 {
-        let waited = if self.is_hung() { self.oldest_call } else { self.stalled().saturating_sub(1) };
+        let waited =
+            if self.is_hung() { self.oldest_call } else { self.unexplained_stall().saturating_sub(1) };
         self.median_micros().max(waited * self.interval_ms * 1_000)
     }
 
@@ -304,7 +321,11 @@ impl DiskMonitor {
     }
 
     fn is_hung(&self) -> bool {
-        self.stalled() >= HANG || self.oldest_call >= SINGLE_HANG
+        self.unexplained_stall() >= HANG || self.oldest_call >= SINGLE_HANG
+    }
+
+    fn unexplained_stall(&self) -> u64 {
+        if self.was_far_behind { 0 } else { self.stalled() }
     }
 
     /// For how long a call has been waiting while no sync has ended.

@@ -357,10 +357,10 @@ impl Replication for ReplicaService {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
         let disks = self.shared.context.hosted.disks();
-        let sync_rate = disks.iter().filter_map(|disk| disk.sync_rate()).max();
+        let carried_rate = disks.iter().filter_map(|disk| disk.carried_rate()).max();
         let latencies = disks.into_iter().map(Disk::latency_micros);
         let sync_micros = futures_util::future::join_all(latencies).await.into_iter().max().unwrap_or(0);
-        Ok(Response::new(pb::MeasureDisksResponse { sync_micros, sync_rate }))
+        Ok(Response::new(pb::MeasureDisksResponse { sync_micros, carried_rate }))
     }
 
     async fn measure_lags(

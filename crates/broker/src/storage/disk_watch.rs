@@ -141,11 +141,11 @@ impl DiskWatch {
         let channel = channels.channel(&self.brokers.address(broker)?, TrafficClass::Liveness).ok()?;
         let mut client = ReplicationClient::new(channel);
         match Deadline::after(COMPARISON_TIMEOUT).run(client.measure_disks(request)).await {
-            Ok(pb::MeasureDisksResponse { sync_micros, sync_rate }) => {
-                Some(PeerDisks { sync_micros, sync_rate })
+            Ok(pb::MeasureDisksResponse { sync_micros, carried_rate }) => {
+                Some(PeerDisks { sync_micros, carried_rate })
             }
             // A broker of an older version demotes none of its disks, so it can always take over.
-            Err(RpcError::Unsupported { .. }) => Some(PeerDisks { sync_micros: 0, sync_rate: None }),
+            Err(RpcError::Unsupported { .. }) => Some(PeerDisks { sync_micros: 0, carried_rate: None }),
             Err(_) => None,
         }
     }

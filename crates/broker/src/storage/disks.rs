@@ -119,9 +119,9 @@ impl Disk {
         Duration::from_micros(monitor.map_or(0, |monitor| monitor.lock().latency_micros()))
     }
 
-    /// See [`DiskMonitor::sync_rate`]; `None` if demotion is turned off.
-    pub(crate) fn sync_rate(&self) -> Option<u64> {
-        Some(self.monitor.as_ref()?.lock().sync_rate())
+    /// See [`DiskMonitor::carried_rate`]; `None` if demotion is turned off.
+    pub(crate) fn carried_rate(&self) -> Option<u64> {
+        Some(self.monitor.as_ref()?.lock().carried_rate())
     }
 
     /// How often the disk was demoted since the start.

@@ -443,9 +443,9 @@ pub struct MeasureDisksResponse {
     /// The highest value if a disk is demoted.
     #[prost(uint64, tag = "1")]
     pub sync_micros: u64,
-    /// The bytes per second that the busiest disk has recently fsynced. Brokers before 0.6.0 do not send it.
+    /// The bytes per second that the busiest disk has recently shown that it can write. Brokers before 0.6.0 do not send it.
     #[prost(uint64, optional, tag = "2")]
-    pub sync_rate: ::core::option::Option<u64>,
+    pub carried_rate: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PingRequest {

@@ -5,7 +5,7 @@ use super::*;
 const FAST_PEERS: [Option<u64>; 2] = [Some(1_000), Some(4_000)];
 
 fn idle(sync_micros: &[Option<u64>]) -> Vec<Option<PeerDisks>> {
-    let disks = |sync_micros| PeerDisks { sync_micros, sync_rate: Some(0) };
+    let disks = |sync_micros| PeerDisks { sync_micros, carried_rate: Some(0) };
     sync_micros.iter().map(|micros| micros.map(disks)).collect()
 }
 
@@ -163,8 +163,8 @@ fn syncs_that_wait_for_the_cpu_do_not_make_a_disk_slow() {
 #[test]
 fn a_saturated_disk_is_demoted_only_if_a_faster_one_has_a_comparable_load() {
     let is_demoted = |own_mib: u64, millis, peer_mib: [Option<u64>; 2]| {
-        let peers =
-            peer_mib.map(|mib| Some(PeerDisks { sync_micros: 1_000, sync_rate: mib.map(|mib| mib << 20) }));
+        let peers = peer_mib
+            .map(|mib| Some(PeerDisks { sync_micros: 1_000, carried_rate: mib.map(|mib| mib << 20) }));
         let mut monitor = healthy();
         (0..480).any(|_| {
             monitor.on_sample(DiskSample { written_bytes: (own_mib << 20) / 4, ..synced(millis) });
@@ -182,7 +182,7 @@ fn a_saturated_disk_is_demoted_only_if_a_faster_one_has_a_comparable_load() {
 #[test]
 fn a_backlog_excuses_slow_syncs_only_while_it_does_not_grow() {
     let is_demoted = |burst_mib: fn(u64) -> u64| {
-        let peers = [Some(PeerDisks { sync_micros: 1_000, sync_rate: Some(30 << 20) }); 2];
+        let peers = [Some(PeerDisks { sync_micros: 1_000, carried_rate: Some(30 << 20) }); 2];
         let mut monitor = healthy();
         monitor.burst_bytes = burst_mib(0) << 20;
         (1..=48).any(|number| {
@@ -196,4 +196,40 @@ fn a_backlog_excuses_slow_syncs_only_while_it_does_not_grow() {
     assert!(is_demoted(|number| 64 + 4 * number));
     assert!(!is_demoted(|number| 1_000 - 4 * number));
     assert!(!is_demoted(|_| 1_000));
+}
+
+#[test]
+fn cached_writes_show_what_a_disk_can_take_once_they_are_steady() {
+    let is_demoted = |samples| {
+        let sample = |millis| DiskSample { written_bytes: 1 << 20, ..synced(millis) };
+        let mut peer = DiskMonitor::new(3_000);
+        let mut monitor = DiskMonitor::new(3_000);
+        for _ in 0..samples {
+            peer.on_sample(sample(1));
+            monitor.on_sample(sample(400));
+        }
+        let disks = PeerDisks { sync_micros: 1_000, carried_rate: Some(peer.carried_rate()) };
+        monitor.on_peer_latencies(&[Some(disks); 2]);
+        monitor.health().is_demoted()
+    };
+    assert_eq!([is_demoted(4 * 35), is_demoted(4 * 120)], [false, true]);
+}
+
+#[test]
+fn a_disk_that_is_far_behind_gets_more_time_before_it_counts_as_hung() {
+    let demoted_after = |mib_before: u64, mib_meanwhile: u64| {
+        let mut monitor = healthy();
+        for _ in 0..4 * WINDOW {
+            monitor.on_sample(synced(2));
+            monitor.on_logs(LogsSample { synced_bytes: (25 << 20) / 4, burst_bytes: mib_before << 20 });
+        }
+        (1..=480).find(|number| {
+            monitor.on_sample(hang(*number));
+            monitor.on_logs(LogsSample { synced_bytes: 0, burst_bytes: mib_meanwhile << 20 });
+            monitor.on_peer_latencies(&idle(&FAST_PEERS));
+            monitor.health().is_demoted()
+        })
+    };
+    assert_eq!([demoted_after(0, 1_000), demoted_after(100, 1_000)], [Some(HANG); 2]);
+    assert_eq!(demoted_after(1_000, 1_000), Some(SINGLE_HANG));
 }

@@ -123,7 +123,7 @@ pub(super) fn sample_disks(world: &mut World) {
             world.broker_mut(id).syncs.probe_ends_us = now_us + takes_us;
         }
         if wants_comparison {
-            let disks = |sync_micros| PeerDisks { sync_micros, sync_rate: Some(0) };
+            let disks = |sync_micros| PeerDisks { sync_micros, carried_rate: Some(0) };
             let peers: Vec<_> =
                 peer_latencies(world, id).into_iter().map(|micros| micros.map(disks)).collect();
             world.broker_mut(id).syncs.monitor.iter_mut().for_each(|(_, own)| own.on_peer_latencies(&peers));
