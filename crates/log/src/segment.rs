@@ -192,8 +192,7 @@ impl Segment {
 
     /// Creates the log file of an empty segment, replacing an existing file.
     pub(crate) fn create_log(&self) -> Result<Arc<dyn LogFile>, StorageError> {
-        let file = self.log.open(OpenMode::Truncate)?;
-        file.set_len(0).describe("truncate", &self.log.path())?;
+        let file = self.log.open_empty()?;
         self.log.note_changed();
         Ok(file)
     }

@@ -89,6 +89,17 @@ impl CachedFile {
         Ok(handle)
     }
 
+    /// Creates the file, or removes its content.
+    pub(crate) fn open_empty(self: &Arc<Self>) -> Result<Arc<dyn LogFile>, StorageError> {
+        let file = self.open(OpenMode::Create)?;
+        // Once a file is truncated to 0 bytes, ext4 writes all of it in `close` (`auto_da_alloc`). A killed process would
+        // then keep its sockets open until its backlog is on disk.
+        if file.len().describe("stat", &self.path())? > 0 {
+            file.set_len(0).describe("truncate", &self.path())?;
+        }
+        Ok(file)
+    }
+
     /// The open file for reading, or `None` if there is no such file.
     pub(crate) fn open_existing(self: &Arc<Self>) -> Result<Option<Arc<dyn LogFile>>, StorageError> {
         match self.open(OpenMode::Write) {

@@ -125,15 +125,10 @@ impl<E: IndexEntry> Index<E> {
         if count == 0 && (stored > 0 || E::KIND == FileKind::TxnIndex) {
             return Ok(());
         }
-        let mode = if stored == 0 { OpenMode::Truncate } else { OpenMode::Write };
-        let file = self.file.open(mode)?;
-        if stored == 0 {
-            // The handle may have been open already: then `Truncate` did nothing.
-            file.set_len(0).describe("truncate", &self.file.path())?;
-            if count > 0 {
-                // A shutdown creates empty indexes without syncing their names.
-                self.file.mark_created();
-            }
+        let file = if stored == 0 { self.file.open_empty()? } else { self.file.open(OpenMode::Write)? };
+        if stored == 0 && count > 0 {
+            // A shutdown creates empty indexes without syncing their names.
+            self.file.mark_created();
         }
         write_all_at(file.as_ref(), &bytes, u64::from(stored) * E::LEN as u64)
             .describe("write", &self.file.path())?;
