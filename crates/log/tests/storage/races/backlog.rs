@@ -40,6 +40,16 @@ fn each_step_of_a_backlog_survives_a_power_cut() {
     }
 }
 
+/// ext4 would write the whole backlog of such a file before a killed process can exit.
+#[test]
+fn new_segments_are_not_truncated() {
+    let disk = Disk::new(LogConfig { segment_bytes: 5_000_000, ..LogConfig::default() });
+    let (log, _) = disk.open();
+    burst(&log);
+    assert_eq!(log.checkpoint().unwrap(), Offset(80));
+    assert_eq!(disk.fs.calls(Operation::SetLen), 0);
+}
+
 #[test]
 fn a_checkpoint_covers_the_earlier_appends_and_does_not_chase_later_ones() {
     let disk = Disk::new(LogConfig::default());
