@@ -148,6 +148,8 @@ impl Runner<'_> {
 
     fn command(&self, work: &Work) -> anyhow::Result<Command> {
         let mut command = cargo(&self.workspace.root);
+        // The result is stored for these sources, so no other program may stand in for them.
+        command.env_remove("KLAMM_BIN");
         match work {
             Work::Tests(tests) => {
                 command.args(["test", "--locked", "--profile", self.profile]);
@@ -173,8 +175,7 @@ impl Runner<'_> {
                 command = Command::new(self.program("klamm-sim", "seeds")?);
                 command.current_dir(&self.workspace.root).args(*args);
             }
-            // The result is stored for these sources, so no other program may stand in for them.
-            Work::Xtask(args) => _ = command.env_remove("KLAMM_BIN").arg("xtask").args(*args),
+            Work::Xtask(args) => _ = command.arg("xtask").args(*args),
         }
         Ok(command)
     }
