@@ -274,8 +274,10 @@ impl DiskMonitor {
 
     /// Whether the load explains the latency: none of the `faster` disks shows that it could take as much.
     fn is_slow_from_load(&self, faster: &[PeerDisks]) -> bool {
-        let comparable = self.write_rate / 100 * COMPARABLE_PERCENT;
-        self.write_rate >= SATURATING_RATE_MIN
+        // After a burst, the load is the backlog that is still being fsynced.
+        let load = self.write_rate.max(self.sync_rate);
+        let comparable = load / 100 * COMPARABLE_PERCENT;
+        load >= SATURATING_RATE_MIN
             && self.measured_micros() <= self.interval_ms * 1_000 * BUSY_FACTOR
             && faster.iter().all(|peer| peer.carried_rate.is_some_and(|rate| rate < comparable))
     }

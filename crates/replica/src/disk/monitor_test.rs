@@ -199,6 +199,18 @@ fn a_backlog_excuses_slow_syncs_only_while_it_does_not_grow() {
 }
 
 #[test]
+fn the_last_disk_to_write_out_a_burst_is_not_demoted() {
+    let peers = [Some(PeerDisks { sync_micros: 1_000, carried_rate: Some(12 << 20) }); 2];
+    let mut monitor = healthy();
+    for _ in 0..480 {
+        monitor.on_sample(synced(600));
+        monitor.on_logs(LogsSample { synced_bytes: (25 << 20) / 4, burst_bytes: 0 });
+        monitor.on_peer_latencies(&peers);
+    }
+    assert_eq!(monitor.health(), DiskHealth { symptom: Some(DiskSymptom::Slow), ..DiskHealth::default() });
+}
+
+#[test]
 fn cached_writes_show_what_a_disk_can_take_once_they_are_steady() {
     let is_demoted = |samples| {
         let sample = |millis| DiskSample { written_bytes: 1 << 20, ..synced(millis) };
