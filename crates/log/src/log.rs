@@ -114,7 +114,6 @@ pub(crate) struct RecoveredState {
 
 impl Log {
     pub(crate) fn assemble(state: RecoveredState) -> Arc<Self> {
-        let unstable = state.producers.first_unstable_offset().map_or(Offsets::STABLE, |offset| offset.0);
         let flush = FlushState::new(&state.epochs);
         let reader = LogReader {
             dir: state.dir,
@@ -128,7 +127,7 @@ impl Log {
                 log_end: AtomicI64::new(state.log_end.0),
                 flushed_end: AtomicI64::new(state.log_end.0),
                 recovery_point: AtomicI64::new(state.recovery_point.0),
-                first_unstable: AtomicI64::new(unstable),
+                first_unstable: AtomicI64::new(Offsets::STABLE),
                 last_append: AtomicI64::new(state.active.created.0),
                 unflushed_since: (AtomicI64::new(i64::MAX), AtomicI64::new(i64::MAX)),
                 truncations: AtomicU64::new(0),
@@ -160,13 +159,19 @@ impl Log {
             }),
         };
         log.flush.lock().created = state.created;
+        log.appender().publish_first_unstable();
         log.writer().check_invariants();
         Arc::new(log)
     }
 
     /// Applies new settings, from the next append on.
     pub fn set_config(&self, config: Arc<LogConfig>) {
-        *self.reader.config.write() = config;
+        let is_stopped = config.mirror.is_stopped();
+        let before = std::mem::replace(&mut *self.reader.config.write(), config);
+        let is_unstable = self.offsets.first_unstable.load(Ordering::Acquire) != Offsets::STABLE;
+        if is_unstable && is_stopped && !before.mirror.is_stopped() {
+            self.appender().publish_first_unstable();
+        }
     }
 
     /// Enables or disables deletion by age and size; initially enabled. It must be disabled in a follower's

@@ -295,9 +295,15 @@ impl Producers {
         (marker.result == TransactionResult::Abort).then_some(txn)
     }
 
-    /// The first offset of a transaction that is open, or whose marker may still be lost.
-    pub(crate) fn first_unstable_offset(&self) -> Option<Offset> {
-        let open = self.open.keys().next();
+    /// The first offset of a transaction that is open and has a record at or after `start`, or whose marker may still be
+    /// lost.
+    pub(crate) fn first_unstable_offset(&self, start: Offset) -> Option<Offset> {
+        let reaches_start = |producer_id: &ProducerId| {
+            let last = self.entries.get(producer_id).and_then(|entry| entry.batches().last());
+            last.is_none_or(|last| last.last_offset >= start)
+        };
+        let open = self.open.iter().find(|(first, id)| **first >= start || reaches_start(id));
+        let open = open.map(|(first, _)| first);
         let unreplicated = self.unreplicated.keys().next();
         open.into_iter().chain(unreplicated).min().copied().filter(|_| !mutant!("open-transaction-is-stable"))
     }

@@ -91,6 +91,7 @@ impl LogWriter<'_> {
             return false;
         }
         Offsets::store(&self.offsets.log_start, to);
+        self.publish_first_unstable();
         self.damage.forget_below(to);
         true
     }

@@ -21,6 +21,10 @@ impl MirrorConfig {
     pub fn is_recovery(&self) -> bool {
         self.source.is_some() && self.state.is_none()
     }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.state == Some(MirrorState::Stopped)
+    }
 }
 
 impl LogConfig {

@@ -149,12 +149,22 @@ fn an_unknown_producer_begins_anywhere_unless_the_caller_knows_better() {
 }
 
 #[test]
+fn an_open_transaction_counts_only_with_a_record_after_the_start() {
+    let mut producers = Producers::new(10);
+    producers.on_batch(&transactional(1, 0, 10));
+    producers.on_batch(&transactional(2, 0, 11));
+    producers.on_batch(&transactional(2, 1, 12));
+    let firsts = [10, 11, 12, 13].map(|start| producers.first_unstable_offset(Offset(start)));
+    assert_eq!(firsts, [Some(10), Some(11), Some(11), None].map(|first| first.map(Offset)));
+}
+
+#[test]
 fn a_transaction_is_unstable_until_its_marker_is_replicated() {
     let mut producers = Producers::new(10);
     producers.on_batch(&transactional(1, 0, 10));
     producers.on_batch(&transactional(2, 0, 11));
     producers.on_batch(&transactional(1, 1, 12));
-    assert_eq!(producers.first_unstable_offset(), Some(Offset(10)));
+    assert_eq!(producers.first_unstable_offset(Offset::ZERO), Some(Offset(10)));
     let producer_id = ProducerId(1);
     assert_eq!(
         producers.check(&header(1, 0, 2, 13, 1), None),
@@ -164,13 +174,13 @@ fn a_transaction_is_unstable_until_its_marker_is_replicated() {
         producers.on_marker(&header(1, 0, -1, 13, 1), &marker(TransactionResult::Abort, 5)).unwrap();
     assert_eq!((aborted.first_offset, aborted.last_offset), (Offset(10), Offset(13)));
     assert_eq!(aborted.last_stable_offset, Offset(11));
-    assert_eq!(producers.first_unstable_offset(), Some(Offset(10)));
+    assert_eq!(producers.first_unstable_offset(Offset::ZERO), Some(Offset(10)));
     assert!(!producers.on_high_watermark(Offset(13)));
     assert!(producers.on_high_watermark(Offset(14)));
-    assert_eq!(producers.first_unstable_offset(), Some(Offset(11)));
+    assert_eq!(producers.first_unstable_offset(Offset::ZERO), Some(Offset(11)));
     assert_eq!(producers.on_marker(&header(2, 0, -1, 14, 1), &marker(TransactionResult::Commit, 5)), None);
     assert!(producers.on_high_watermark(Offset(15)));
-    assert_eq!(producers.first_unstable_offset(), None);
+    assert_eq!(producers.first_unstable_offset(Offset::ZERO), None);
 }
 
 #[test]

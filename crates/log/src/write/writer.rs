@@ -88,9 +88,17 @@ impl LogWriter<'_> {
     }
 
     pub(crate) fn publish_first_unstable(&self) {
-        let unstable =
-            self.state.producers.first_unstable_offset().map_or(Offsets::STABLE, |offset| offset.0);
-        self.offsets.first_unstable.store(unstable, Ordering::Release);
+        let producers = &self.state.producers;
+        let start = self.log_start_offset();
+        let mut unstable = producers.first_unstable_offset(Offset::ZERO);
+        // No coordinator ends a mirrored transaction. The leader that stopped the mirror has not aborted one whose records
+        // were all deleted before that replica copied the log.
+        if unstable.is_some_and(|first| first < start) && self.config().mirror.is_stopped() {
+            unstable = producers.first_unstable_offset(start);
+        }
+        self.offsets
+            .first_unstable
+            .store(unstable.map_or(Offsets::STABLE, |first| first.0), Ordering::Release);
     }
 
     /// Records the epoch of a batch written at `base`. If it is the first batch of its epoch, the next flush

@@ -47,6 +47,11 @@ fn a_mirror_equals_its_source_and_loses_no_new_record() {
 }
 
 #[test]
+fn a_transaction_that_only_one_replica_remembers_does_not_block_a_stopped_mirror() {
+    assert_eq!(run_mirrors(933..934, 1, 1).violations, []);
+}
+
+#[test]
 fn slow_nodes_and_links_cause_no_fence_and_hide_no_fault() {
     let totals = run_detection(0..100, 2, 1);
     assert_eq!((totals.violations, totals.runs), (Vec::new(), 100));
