@@ -50,20 +50,28 @@ pub enum MirrorError {
          until the source deletes more, or use `klamm mirror restart`"
     )]
     SourceStartPassed { source_start: Offset, end: Offset },
+    #[error("an in-sync replica has not fetched from the new leader yet")]
+    FollowersUnmatched,
 }
 
 impl MirrorRequest {
     /// Decides the request for a leader whose log ends at `end`. The response waits until the log end after the
     /// write is committed. `open_transactions` counts those of the log, and is called only at a gap.
+    /// `are_followers_matched` is [`Replica::are_followers_matched`](crate::Replica::are_followers_matched).
     pub fn decide(
         &self,
         state: MirrorState,
         end: Offset,
+        are_followers_matched: bool,
         open_transactions: impl FnOnce() -> usize,
     ) -> Result<MirrorWrite, MirrorError> {
         if self.expected_end.is_none() && self.first_offset.is_none() {
-            let aborts = state == MirrorState::Aborting;
-            return Ok(if aborts { MirrorWrite::AbortMarkers } else { MirrorWrite::Nothing });
+            return match state {
+                MirrorState::Aborting if are_followers_matched => Ok(MirrorWrite::AbortMarkers),
+                // A follower may still have a former leader's uncommitted transaction, which would return with its election.
+                MirrorState::Aborting => Err(MirrorError::FollowersUnmatched),
+                _ => Ok(MirrorWrite::Nothing),
+            };
         }
         if state != MirrorState::Mirroring {
             return Err(MirrorError::NotMirroring(state));
@@ -120,14 +128,23 @@ mod tests {
 
     #[test]
     fn records_are_taken_only_at_the_end_and_while_mirroring() {
-        assert_eq!(request(9, 0, true).decide(Mirroring, END, || 1), Ok(MirrorWrite::Records));
+        assert_eq!(request(9, 0, true).decide(Mirroring, END, true, || 1), Ok(MirrorWrite::Records));
         let unplaced = MirrorRequest { first_offset: Some(END), ..MirrorRequest::default() };
         for late in [request(8, 0, true), request(10, 0, true), unplaced] {
-            assert_eq!(late.decide(Mirroring, END, || 1), Err(MirrorError::NotAtEnd { end: Offset(9) }));
+            assert_eq!(
+                late.decide(Mirroring, END, true, || 1),
+                Err(MirrorError::NotAtEnd { end: Offset(9) })
+            );
         }
         for state in [Stopping, Aborting, Stopped] {
-            assert_eq!(request(9, 0, true).decide(state, END, || 1), Err(MirrorError::NotMirroring(state)));
-            assert_eq!(request(9, 7, false).decide(state, END, || 1), Err(MirrorError::NotMirroring(state)));
+            assert_eq!(
+                request(9, 0, true).decide(state, END, true, || 1),
+                Err(MirrorError::NotMirroring(state))
+            );
+            assert_eq!(
+                request(9, 7, false).decide(state, END, true, || 1),
+                Err(MirrorError::NotMirroring(state))
+            );
         }
     }
 
@@ -135,9 +152,10 @@ mod tests {
     fn a_probe_writes_only_while_aborting_and_never_moves_the_start() {
         let probe = MirrorRequest { source_start: Some(Offset(7)), ..MirrorRequest::default() };
         for state in [Mirroring, Stopping, Stopped] {
-            assert_eq!(probe.decide(state, END, || 1), Ok(MirrorWrite::Nothing));
+            assert_eq!(probe.decide(state, END, true, || 1), Ok(MirrorWrite::Nothing));
         }
-        assert_eq!(probe.decide(Aborting, END, || 1), Ok(MirrorWrite::AbortMarkers));
+        assert_eq!(probe.decide(Aborting, END, true, || 1), Ok(MirrorWrite::AbortMarkers));
+        assert_eq!(probe.decide(Aborting, END, false, || 0), Err(MirrorError::FollowersUnmatched));
         assert_eq!(probe.log_start(Offset(9)), None);
     }
 
@@ -146,16 +164,16 @@ mod tests {
         let too_small = MirrorError::SourceStartPassed { source_start: Offset(11), end: END };
         for has_records in [false, true] {
             let ahead = request(9, 11, has_records);
-            assert_eq!(ahead.decide(Mirroring, END, || 2), Ok(MirrorWrite::PassGap(Offset(11))));
-            assert_eq!(ahead.decide(Mirroring, END, || 3), Err(too_small));
+            assert_eq!(ahead.decide(Mirroring, END, true, || 2), Ok(MirrorWrite::PassGap(Offset(11))));
+            assert_eq!(ahead.decide(Mirroring, END, true, || 3), Err(too_small));
         }
         let inside_the_batch = MirrorRequest { first_offset: Some(END), ..request(9, 11, true) };
-        assert_eq!(inside_the_batch.decide(Mirroring, END, || 3), Ok(MirrorWrite::Records));
+        assert_eq!(inside_the_batch.decide(Mirroring, END, true, || 3), Ok(MirrorWrite::Records));
     }
 
     #[test]
     fn the_start_follows_without_records_but_passes_neither_source_nor_commit() {
-        assert_eq!(request(9, 9, false).decide(Mirroring, END, || 1), Ok(MirrorWrite::Nothing));
+        assert_eq!(request(9, 9, false).decide(Mirroring, END, true, || 1), Ok(MirrorWrite::Nothing));
         assert_eq!(request(9, 7, false).log_start(Offset(9)), Some(Offset(7)));
         assert_eq!(request(0, 20, true).log_start(Offset(12)), Some(Offset(12)));
     }

@@ -147,7 +147,8 @@ impl PartitionHandle {
         let (acks, lease_until) = self.lease_for(Acks::All);
         let deadline = self.context.clock.after(timeout);
         let append = AppendRequest { id, acks, leader_epoch: None, deadline, lease_until };
-        let mirror = MirrorIo { request, state: mirror_state, records, failure: None };
+        let are_followers_matched = state.replica.are_followers_matched();
+        let mirror = MirrorIo { request, state: mirror_state, are_followers_matched, records, failure: None };
         let mut io = StepIo { id: Some(id), mirror: Some(Box::new(mirror)), ..StepIo::default() };
         self.run(state, Event::AppendRequested(append), &mut io);
         let end = self.shared.log.log_end_offset();
@@ -164,7 +165,8 @@ impl PartitionHandle {
     pub(super) fn write_mirrored(&self, id: AppendId, epoch: LeaderEpoch, io: &mut MirrorIo) -> Event {
         let log = &self.shared.log;
         let before = log.log_end_offset();
-        let written = match io.request.decide(io.state, before, || log.open_transaction_count()) {
+        let open_transactions = || log.open_transaction_count();
+        let written = match io.request.decide(io.state, before, io.are_followers_matched, open_transactions) {
             Ok(MirrorWrite::Nothing) => Ok(()),
             Ok(MirrorWrite::Records) => log.append_mirrored(&io.records, epoch, self.wall()),
             Ok(MirrorWrite::PassGap(end)) => log.pass_gap(end, &io.records, epoch, self.wall()),

@@ -62,6 +62,7 @@ pub(super) struct Records {
 pub(super) struct MirrorIo {
     pub(super) request: MirrorRequest,
     pub(super) state: MirrorState,
+    pub(super) are_followers_matched: bool,
     /// Batches whose checksums were verified before the lock was taken.
     pub(super) records: Bytes,
     /// Why the request was not written, or only a part of it.

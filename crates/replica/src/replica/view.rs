@@ -125,6 +125,15 @@ impl Replica {
         }
     }
 
+    /// Whether this replica leads, and each in-sync follower has fetched in its epoch. None then has records that it lacks.
+    pub fn are_followers_matched(&self) -> bool {
+        let is_matched = |broker: &BrokerId| {
+            *broker == self.partition.broker
+                || self.follower(*broker).is_some_and(|it| it.fetched().is_some())
+        };
+        self.isr().is_some_and(|isr| isr.maximal().iter().all(is_matched))
+    }
+
     /// The number of pending `acks=all` appends.
     pub fn pending_append_count(&self) -> usize {
         match &self.role {

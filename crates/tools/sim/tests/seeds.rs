@@ -47,8 +47,11 @@ fn a_mirror_equals_its_source_and_loses_no_new_record() {
 }
 
 #[test]
-fn a_transaction_that_only_one_replica_remembers_does_not_block_a_stopped_mirror() {
-    assert_eq!(run_mirrors(933..934, 1, 1).violations, []);
+fn a_transaction_that_the_aborting_leader_lacks_does_not_block_a_stopped_mirror() {
+    // In the first seed its records are deleted, and in the others only a follower has them.
+    for seed in [933, 5_479, 6_213] {
+        assert_eq!(run_mirrors(seed..seed + 1, 1, 1).violations, []);
+    }
 }
 
 #[test]

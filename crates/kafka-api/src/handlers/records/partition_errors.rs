@@ -21,6 +21,7 @@ pub(crate) fn append_code(failure: &AppendFailure) -> ErrorCode {
             MirrorError::NotMirroring(_) => ErrorCode::PolicyViolation,
             MirrorError::NotAtEnd { .. } => ErrorCode::OffsetOutOfRange,
             MirrorError::SourceStartPassed { .. } => ErrorCode::PositionOutOfRange,
+            MirrorError::FollowersUnmatched => ErrorCode::NotEnoughReplicas,
         },
     }
 }

@@ -46,17 +46,19 @@ impl Hosted {
         let log = &self.log;
         let state = log.config().mirror.state.expect("the topic is a mirror");
         let before = log.log_end_offset();
-        let written = match request.decide(state, before, || log.open_transaction_count()) {
-            Ok(MirrorWrite::Nothing) => Ok(()),
-            Ok(MirrorWrite::Records) => log.append_mirrored(records, epoch, now),
-            Ok(MirrorWrite::PassGap(end)) => log.pass_gap(end, records, epoch, now),
-            Ok(MirrorWrite::AbortMarkers) => log.abort_open_transactions(epoch, now).map(drop),
-            Err(error) => {
-                self.mirroring.decided = Some(Decided { state, epoch, end: Err(error) });
-                self.appends.remove(&id);
-                return Event::AppendDropped { id };
-            }
-        };
+        let are_followers_matched = self.replica.are_followers_matched();
+        let written =
+            match request.decide(state, before, are_followers_matched, || log.open_transaction_count()) {
+                Ok(MirrorWrite::Nothing) => Ok(()),
+                Ok(MirrorWrite::Records) => log.append_mirrored(records, epoch, now),
+                Ok(MirrorWrite::PassGap(end)) => log.pass_gap(end, records, epoch, now),
+                Ok(MirrorWrite::AbortMarkers) => log.abort_open_transactions(epoch, now).map(drop),
+                Err(error) => {
+                    self.mirroring.decided = Some(Decided { state, epoch, end: Err(error) });
+                    self.appends.remove(&id);
+                    return Event::AppendDropped { id };
+                }
+            };
         written.unwrap_or_else(|error| panic!("{} cannot write a copier's request: {error}", self.name()));
         let awaited = awaited_offsets(before, log.log_end_offset());
         self.mirroring.decided = Some(Decided { state, epoch, end: Ok(awaited.end) });
