@@ -1,7 +1,9 @@
 //! The last stable offset, and the epochs of transactional producers.
 
-use klamm_log::{AppendError, AppendOrigin, FetchIsolation, LogConfig, ProducerError};
-use klamm_types::{Offset, ProducerEpoch, ProducerId};
+use std::sync::Arc;
+
+use klamm_log::{AppendError, AppendOrigin, FetchIsolation, LogConfig, MirrorConfig, ProducerError};
+use klamm_types::{MirrorState, Offset, ProducerEpoch, ProducerId};
 
 use super::bed::{Disk, NOW, abort, append, append_from, append_many, batch, produced};
 
@@ -24,6 +26,31 @@ fn a_transaction_decided_past_the_high_watermark_stays_unstable_after_a_truncati
     assert!(read.slice.is_none(), "a reader sees records whose transaction may still change");
     log.advance_high_watermark(Offset(11));
     assert_eq!(log.last_stable_offset(), Offset(11));
+}
+
+#[test]
+fn a_transaction_without_retained_records_does_not_block_a_stopped_mirror() {
+    let in_state = |state| {
+        let mirror = MirrorConfig { source: None, state: Some(state) };
+        Arc::new(LogConfig { mirror, ..LogConfig::default() })
+    };
+    for (start, state, stable) in
+        [(9, MirrorState::Stopped, 9), (10, MirrorState::Stopped, 15), (10, MirrorState::Mirroring, 10)]
+    {
+        for is_state_first in [false, true] {
+            let disk = Disk::new(LogConfig::default());
+            let (log, _) = disk.open();
+            append(&log, produced(10, 5, 0).transactional()).unwrap();
+            append(&log, batch(5)).unwrap();
+            log.advance_high_watermark(Offset(15));
+            if is_state_first {
+                log.set_config(in_state(state));
+            }
+            log.advance_log_start(Offset(start)).unwrap();
+            log.set_config(in_state(state));
+            assert_eq!(log.last_stable_offset(), Offset(stable), "{state} from {start}");
+        }
+    }
 }
 
 /// Records were deleted from under an open transaction: the last stable offset stayed at its start, below the log's.
