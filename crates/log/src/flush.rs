@@ -69,9 +69,6 @@ impl Log {
         let segments = unflushed.sealed.iter().chain([&active]).filter(|_| !self.dir.is_deleted());
         let bytes = backlog::bytes_in(segments, dir);
         let total = if self.is_awaited() { &dir.awaited_backlog } else { &dir.acknowledged_backlog };
-        if bytes > 0 && self.flush.is_catching_up.load(Ordering::Relaxed) {
-            dir.has_catch_up.store(true, Ordering::Relaxed);
-        }
         backlog::Counted::set(&mut self.flush.backlog.lock(), bytes, total);
         bytes
     }
@@ -81,12 +78,6 @@ impl Log {
         self.flush.is_awaited.store(is_awaited, Ordering::Relaxed);
     }
 
-    /// Says whether the log is that of a follower outside the ISR. Its flushes then give way too, and any backlog is
-    /// flushed like a burst's, because all logs of a broker that has returned would otherwise fill the disk's queue at once.
-    pub fn set_catching_up(&self, is_catching_up: bool) {
-        self.flush.is_catching_up.store(is_catching_up, Ordering::Relaxed);
-    }
-
     pub fn is_awaited(&self) -> bool {
         self.flusher().is_awaited()
     }
@@ -94,12 +85,11 @@ impl Log {
     /// Whether the next flush must take turns with those of other backlogs.
     pub(crate) fn has_bulk_flush(&self) -> bool {
         self.backlog_bytes() > 0
-            && (self.flush.is_catching_up.load(Ordering::Relaxed)
-                || backlog::is_bulk(
-                    self.flush.lock().sealed.iter().chain([&self.active_segment()]),
-                    self.log_dir(),
-                    self.is_awaited(),
-                ))
+            && backlog::is_bulk(
+                self.flush.lock().sealed.iter().chain([&self.active_segment()]),
+                self.log_dir(),
+                self.is_awaited(),
+            )
     }
 
     pub(crate) fn flusher(&self) -> LogFlusher<'_> {
@@ -175,9 +165,7 @@ impl<'a> LogFlusher<'a> {
 
     /// With `write.caching`, even a producer that waits for the followers does not wait for a flush.
     fn is_awaited(&self) -> bool {
-        self.flush.is_awaited.load(Ordering::Relaxed)
-            && !self.flush.is_catching_up.load(Ordering::Relaxed)
-            && !self.config().write_caching
+        self.flush.is_awaited.load(Ordering::Relaxed) && !self.config().write_caching
     }
 
     /// Like [`Log::flush`], without calling the listener.

@@ -75,8 +75,6 @@ pub struct LogsSample {
     pub synced_bytes: u64,
     /// Their backlog, or 0 if that is too small for a burst.
     pub burst_bytes: u64,
-    /// Whether a follower outside the in-sync set has had a backlog. It copies as fast as the disk can write.
-    pub has_catch_up: bool,
 }
 
 /// What another broker reports about its disks.
@@ -215,12 +213,12 @@ impl DiskMonitor {
         }
     }
 
-    /// Follows each sample. A catch-up or what is left of a burst excuses slow syncs, because other brokers may not have
-    /// that load. A backlog that still grows does not, because the load is then the same for them.
+    /// Follows each sample. What is left of a burst excuses slow syncs, because other brokers may have finished theirs. A
+    /// backlog that still grows does not, because the load is then the same for them.
     pub fn on_logs(&mut self, logs: LogsSample) {
         self.sync_rate = averaged(self.sync_rate, logs.synced_bytes * 1_000 / self.interval_ms, WINDOW);
         self.burst_bytes = averaged(self.burst_bytes, logs.burst_bytes, GROWTH);
-        if logs.has_catch_up || (1..=self.burst_bytes + GROWTH_BYTES_MIN).contains(&logs.burst_bytes) {
+        if (1..=self.burst_bytes + GROWTH_BYTES_MIN).contains(&logs.burst_bytes) {
             self.on_late_sample();
         }
         if self.stalled() == 0 {

@@ -18,10 +18,6 @@ use crate::registration::Registration;
 pub use progress::{Fetched, FollowerProgress};
 pub use witnesses::{CONFIRMED_LEASE_MS, Confirmation, Witnesses};
 
-/// Producers wait for a follower outside the in-sync set only while it lags by at most this much. Kafka allows the whole
-/// lag time, but its followers do not queue for an fsync behind all other partitions that catch up.
-const JOINING_LAG_MAX_MS: i64 = 2_000;
-
 /// A leader of one leader epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
@@ -235,7 +231,7 @@ impl Leader {
         let log_end_offset = partition.log.log_end_offset;
         let may_propose = self.isr.pending().is_none();
         let lag = self.followers.iter().filter_map(|(broker, progress)| {
-            let lag_ms = self.wait_max_ms(*broker, partition).saturating_add(1);
+            let lag_ms = self.lag_max_ms(*broker, partition).saturating_add(1);
             let ends = progress.caught_up_at()?.plus_millis(lag_ms);
             let is_lagging = !progress.holds_all(log_end_offset);
             // A tick removes a member from the set only if no change is pending. Other replicas matter only
@@ -291,14 +287,8 @@ impl Leader {
         // KAFKA-15021: a replica that may not join must not hold back the high watermark, however close it
         // is.
         let may_join = self.may_join(broker, progress, partition);
-        let wait_max_ms = self.wait_max_ms(broker, partition);
-        may_join && progress.is_about_to_join(now, partition.log.log_end_offset, wait_max_ms)
-    }
-
-    /// For how long after it was caught up a follower holds back the high watermark.
-    fn wait_max_ms(&self, broker: BrokerId, partition: &Partition) -> i64 {
         let lag_max_ms = self.lag_max_ms(broker, partition);
-        if self.isr.committed().contains(&broker) { lag_max_ms } else { lag_max_ms.min(JOINING_LAG_MAX_MS) }
+        may_join && progress.is_about_to_join(now, partition.log.log_end_offset, lag_max_ms)
     }
 
     fn complete_committed(&mut self, partition: &Partition, step: &mut Step<'_>) {

@@ -100,7 +100,6 @@ impl PartitionHandle {
             }
             Effect::AdvanceLogEnd(_) => {
                 waiters.wake(Interest::Anything);
-                self.shared.log.set_catching_up(!self.role.load().in_sync_replicas.contains(&context.node));
                 // With `write.caching`, nothing else requests this flush.
                 self.flush_backlog();
             }

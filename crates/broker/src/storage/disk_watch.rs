@@ -99,7 +99,7 @@ impl DiskWatch {
         // A smaller backlog may be only the producers that wait for a slow disk.
         let is_burst = |bytes: &u64| *bytes > BURST_BYTES_MIN.min(disk.backlog_limit / 2);
         let burst_bytes = Some(dir.backlog_bytes()).filter(is_burst).unwrap_or(0);
-        LogsSample { synced_bytes: dir.take_synced_bytes(), burst_bytes, has_catch_up: dir.take_catch_up() }
+        LogsSample { synced_bytes: dir.take_synced_bytes(), burst_bytes }
     }
 
     fn on_changed(&self, disk: &Disk, was: DiskHealth, is: DiskHealth, probation_ms: u64) {

@@ -61,8 +61,6 @@ pub struct LogDir {
     /// The sums of the backlogs of its logs that a producer waits for, and of the others.
     pub(crate) awaited_backlog: Arc<AtomicU64>,
     pub(crate) acknowledged_backlog: Arc<AtomicU64>,
-    /// See [`take_catch_up`](Self::take_catch_up).
-    pub(crate) has_catch_up: AtomicBool,
     /// Keeps some space free of records, if set.
     room: Option<Room>,
 }
@@ -114,7 +112,6 @@ impl LogDir {
             throughput: Throughput::default(),
             awaited_backlog: Arc::default(),
             acknowledged_backlog: Arc::default(),
-            has_catch_up: AtomicBool::new(false),
             room,
         }
     }
@@ -127,11 +124,6 @@ impl LogDir {
     /// The bytes that were fsynced since the previous call.
     pub fn take_synced_bytes(&self) -> u64 {
         self.throughput.take_synced_bytes()
-    }
-
-    /// Whether a follower outside the ISR has had a backlog here since the previous call.
-    pub fn take_catch_up(&self) -> bool {
-        self.has_catch_up.swap(false, Ordering::Relaxed)
     }
 
     /// The disk's measured throughput in bytes per second, while it is the limit.

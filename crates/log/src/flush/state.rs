@@ -99,7 +99,6 @@ pub(crate) struct FlushState {
     new_batches: AtomicU64,
     pub(super) backlog: Mutex<Option<Counted>>,
     pub(super) is_awaited: AtomicBool,
-    pub(super) is_catching_up: AtomicBool,
     /// A deferred flush was requested and has not been passed on.
     soon: AtomicBool,
     /// A background task was requested and has not started.
@@ -132,7 +131,6 @@ impl FlushState {
             new_batches: AtomicU64::default(),
             backlog: Mutex::default(),
             is_awaited: AtomicBool::new(true),
-            is_catching_up: AtomicBool::new(false),
             soon: AtomicBool::default(),
             chore_requested: AtomicBool::default(),
             listener: Mutex::default(),

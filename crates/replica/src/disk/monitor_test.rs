@@ -187,11 +187,8 @@ fn a_backlog_excuses_slow_syncs_only_while_it_does_not_grow() {
         monitor.burst_bytes = burst_mib(0) << 20;
         (1..=48).any(|number| {
             monitor.on_sample(DiskSample { written_bytes: (30 << 20) / 4, ..synced(600) });
-            monitor.on_logs(LogsSample {
-                synced_bytes: (15 << 20) / 4,
-                burst_bytes: burst_mib(number) << 20,
-                has_catch_up: false,
-            });
+            monitor
+                .on_logs(LogsSample { synced_bytes: (15 << 20) / 4, burst_bytes: burst_mib(number) << 20 });
             monitor.on_peer_latencies(&peers);
             monitor.health().is_demoted()
         })
@@ -207,25 +204,10 @@ fn the_last_disk_to_write_out_a_burst_is_not_demoted() {
     let mut monitor = healthy();
     for _ in 0..480 {
         monitor.on_sample(synced(600));
-        monitor.on_logs(LogsSample { synced_bytes: (25 << 20) / 4, burst_bytes: 0, has_catch_up: false });
+        monitor.on_logs(LogsSample { synced_bytes: (25 << 20) / 4, burst_bytes: 0 });
         monitor.on_peer_latencies(&peers);
     }
     assert_eq!(monitor.health(), DiskHealth { symptom: Some(DiskSymptom::Slow), ..DiskHealth::default() });
-}
-
-#[test]
-fn a_catch_up_excuses_slow_syncs_beside_peers_with_a_comparable_load() {
-    let is_demoted = |has_catch_up, millis| {
-        let peers = [Some(PeerDisks { sync_micros: 1_000, carried_rate: Some(20 << 20) }); 2];
-        let mut monitor = DiskMonitor::new(3_000);
-        (0..480).any(|_| {
-            monitor.on_sample(DiskSample { written_bytes: (25 << 20) / 4, ..synced(millis) });
-            monitor.on_logs(LogsSample { has_catch_up, ..LogsSample::default() });
-            monitor.on_peer_latencies(&peers);
-            monitor.health().is_demoted()
-        })
-    };
-    assert_eq!([is_demoted(true, 600), is_demoted(false, 600), is_demoted(true, 2_500)], [false, true, true]);
 }
 
 #[test]
@@ -251,19 +233,11 @@ fn a_disk_that_is_far_behind_gets_more_time_before_it_counts_as_hung() {
         let mut monitor = healthy();
         for _ in 0..4 * WINDOW {
             monitor.on_sample(synced(2));
-            monitor.on_logs(LogsSample {
-                synced_bytes: (25 << 20) / 4,
-                burst_bytes: mib_before << 20,
-                has_catch_up: false,
-            });
+            monitor.on_logs(LogsSample { synced_bytes: (25 << 20) / 4, burst_bytes: mib_before << 20 });
         }
         (1..=480).find(|number| {
             monitor.on_sample(hang(*number));
-            monitor.on_logs(LogsSample {
-                synced_bytes: 0,
-                burst_bytes: mib_meanwhile << 20,
-                has_catch_up: false,
-            });
+            monitor.on_logs(LogsSample { synced_bytes: 0, burst_bytes: mib_meanwhile << 20 });
             monitor.on_peer_latencies(&idle(&FAST_PEERS));
             monitor.health().is_demoted()
         })

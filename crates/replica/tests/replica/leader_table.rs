@@ -436,8 +436,8 @@ fn a_follower_about_to_join_is_waited_for() {
     solo.fetch(2, 1, 1);
     solo.fetch(3, 1, 1);
     assert_eq!(solo.high_watermark(), 0, "broker 4 held everything a moment ago");
-    assert_eq!(solo.replica.next_wakeup(Timestamp(0)), Some(Timestamp(3_001)));
-    solo.now += 2_001;
+    assert_eq!(solo.replica.next_wakeup(Timestamp(0)), Some(Timestamp(11_001)));
+    solo.now += 10_001;
     assert_eq!(solo.step(Event::Tick)[0], advances(1), "broker 4 has had its chance");
 }
 

@@ -121,29 +121,6 @@ fn only_a_burst_of_acknowledged_records_exempts_an_awaited_log_from_small_steps(
 }
 
 #[test]
-fn logs_that_catch_up_wait_behind_awaited_ones() {
-    let disk = Disk::new(LogConfig::default());
-    let manager = disk.manage();
-    let logs: Vec<_> = (0..5).map(|number| create(&manager, number, &LogConfig::default())).collect();
-    let order = Arc::new(Mutex::new(Vec::new()));
-    for (number, log) in logs.iter().enumerate() {
-        burst(log);
-        log.set_catching_up(number < 4);
-        let order = Arc::clone(&order);
-        log.set_flush_listener(FlushListener(Arc::new(move |_| order.lock().unwrap().push(number))));
-    }
-    let flusher = Flusher::start("flush", 1, None).unwrap();
-    let held = order.lock().unwrap();
-    logs.iter().for_each(|log| flusher.queue().request(log));
-    drop(held);
-    assert!(logs.iter().all(|log| log.wait_flushed(Offset(80), Duration::from_secs(60))));
-    let order = order.lock().unwrap();
-    let steps = order.iter().filter(|number| **number == 4).count();
-    assert!(!order[2 * steps + 1..].contains(&4), "{order:?}");
-    assert!(logs[0].log_dir().take_catch_up());
-}
-
-#[test]
 fn a_failed_step_is_final() {
     let disk = Disk::new(LogConfig::default());
     let (log, _) = disk.open();
