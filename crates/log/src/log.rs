@@ -168,8 +168,9 @@ impl Log {
     pub fn set_config(&self, config: Arc<LogConfig>) {
         let is_stopped = config.mirror.is_stopped();
         let before = std::mem::replace(&mut *self.reader.config.write(), config);
-        let is_unstable = self.offsets.first_unstable.load(Ordering::Acquire) != Offsets::STABLE;
-        if is_unstable && is_stopped && !before.mirror.is_stopped() {
+        // The lock may wait for a hung disk, so it is taken only if the result can change.
+        let begins_in_deleted = Offsets::load(&self.offsets.first_unstable) < self.log_start_offset();
+        if begins_in_deleted && is_stopped && !before.mirror.is_stopped() {
             self.appender().publish_first_unstable();
         }
     }
