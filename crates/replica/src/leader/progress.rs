@@ -55,6 +55,10 @@ impl FollowerProgress {
     /// leader's end, and was caught up at an earlier fetch if it has now flushed up to the end that the
     /// leader had then.
     pub(crate) fn record(&mut self, now: Timestamp, fetch: &FollowerFetch, leader_end_offset: Offset) {
+        // A broker that shuts down still fetches after it has left the set. That says nothing about its next process.
+        if self.fetched.is_some_and(|previous| previous.broker_epoch != fetch.broker_epoch) {
+            self.out_since = self.out_since.map(|_| now);
+        }
         // Only flushed records count: a power cut can still take the others.
         let mut end_offset = fetch.flushed_offset;
         if mutant!("fetched-counts-as-flushed") {
@@ -210,6 +214,19 @@ mod tests {
         progress.record(Timestamp(100), &ahead(200), Offset(211));
         progress.record(Timestamp(101), &ahead(210), Offset(212));
         assert_eq!(progress.caught_up_at(), Some(Timestamp(99)));
+    }
+
+    #[test]
+    fn a_restarted_follower_is_not_waited_for_until_it_has_caught_up_again() {
+        let mut progress = FollowerProgress::default();
+        progress.set_in_sync(Timestamp(0), false);
+        progress.record(Timestamp(10), &fetch(10), Offset(10));
+        assert!(progress.is_about_to_join(Timestamp(20), Offset(20), 30_000));
+        let restarted = |offset| FollowerFetch { broker_epoch: BrokerEpoch(8), ..fetch(offset) };
+        progress.record(Timestamp(9_000), &restarted(10), Offset(900));
+        assert!(!progress.is_about_to_join(Timestamp(9_000), Offset(900), 30_000));
+        progress.record(Timestamp(9_500), &restarted(900), Offset(950));
+        assert!(progress.is_about_to_join(Timestamp(9_500), Offset(950), 30_000));
     }
 
     #[test]
