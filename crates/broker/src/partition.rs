@@ -15,6 +15,7 @@
 //! - After a panic in a step, the partition rejects all requests, since its state may be inconsistent.
 
 mod append;
+mod catch_up;
 mod deletion;
 mod describe;
 mod disk_load;
@@ -140,6 +141,8 @@ struct Shared {
 struct State {
     replica: Replica,
     fetch_gate: FetchGate,
+    permits: catch_up::Permits,
+    turn: Option<catch_up::Turn>,
     deletions: BTreeMap<DeletionId, deletion::Waiting>,
     /// The last id given to an append, deletion or follower fetch.
     last_id: u64,
@@ -211,6 +214,8 @@ impl PartitionHandle {
             lock: PartitionLock::new(State {
                 replica,
                 fetch_gate: FetchGate::default(),
+                permits: catch_up::Permits::default(),
+                turn: None,
                 deletions: BTreeMap::new(),
                 last_id: 0,
                 unreplicated_end: Offset::ZERO,
@@ -303,13 +308,15 @@ impl PartitionHandle {
 
     /// Sends the fetches that may go now, sets the timer, and releases the lock.
     fn leave(&self, mut state: Entered<'_>) {
+        self.release_permits(&mut state);
         self.release_fetches(&mut state);
-        if let Some(at) = state.replica.next_wakeup(state.ticked_at)
+        let wakeups = [state.replica.next_wakeup(state.ticked_at), state.permits.next_expiry()];
+        if let Some(at) = wakeups.into_iter().flatten().min()
             && state.wakeup.is_none_or(|set| at < set)
             && !state.closed
         {
             state.wakeup = Some(at);
-            self.shared.timers.set(at, self);
+            self.shared.timers.set(at, self.downgrade());
         }
     }
 }

@@ -12,12 +12,14 @@
 //! paused does not mistake its disk for a hung one.
 
 mod backlog;
+mod catch_up;
 mod fetch_gate;
 
 use std::collections::VecDeque;
 use std::fmt;
 
 pub use backlog::DiskBacklog;
+pub use catch_up::{CATCH_UP_WINDOW_BYTES, CatchUp, CatchUpResponse, catch_up_cost};
 pub use fetch_gate::FetchGate;
 
 /// The number of samples in one hang timeout. The constants below count samples too; the durations in their

@@ -56,7 +56,8 @@ impl PartitionHandle {
                 }
             }
             let Some(effect) = queue.pop_front() else { break };
-            let effect = state.fetch_gate.pass(effect, || self.must_hold_fetch());
+            let is_closed = || state.permits.wanted_bytes().is_some() || self.must_hold_fetch();
+            let effect = state.fetch_gate.pass(effect, is_closed);
             next = effect.and_then(|effect| self.carry_out(state, effect, io));
         }
         BUFFERS.set((effects, queue));
@@ -304,7 +305,12 @@ impl PartitionHandle {
 
     /// Sends the fetch that was held back, if the follower may catch up again.
     pub(super) fn release_fetches(&self, state: &mut State) {
-        for effect in state.fetch_gate.release(|| self.must_hold_fetch()) {
+        // A follower that is held for another reason, or has no fetch, loses its place in the queue.
+        let turn = state.turn.take();
+        if !state.fetch_gate.is_holding() || self.must_hold_fetch() || self.waits_for_turn(state, turn) {
+            return;
+        }
+        for effect in state.fetch_gate.release() {
             self.carry_out(state, effect, &mut StepIo::default());
         }
     }

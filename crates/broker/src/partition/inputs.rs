@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use klamm_replica::{BrokerStates, DeletionRequest, Event, Input, Registration, Replica, ReplicaConfig};
+use klamm_replica::{
+    BrokerStates, DeletionRequest, Event, FetchResponse, Input, Registration, Replica, ReplicaConfig,
+};
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp};
 
 use super::step_io::StepIo;
@@ -60,7 +62,12 @@ impl PartitionHandle {
             Input::Flushed => self.report_flushed(state),
             Input::FollowerFlushed(fetch) => self.run_event(state, Event::FollowerFlushed(fetch)),
             Input::LogFailed => self.run_event(state, Event::LogFailed),
-            Input::FetchCompleted { fetch, answer, mut records } => {
+            Input::FetchCompleted { fetch, mut answer, mut records } => {
+                if let FetchResponse::Records(fetched) = &answer
+                    && !self.admit_records(state, fetched, records.fetched.len())
+                {
+                    answer = FetchResponse::Unreachable;
+                }
                 self.run(state, Event::FetchCompleted { fetch, answer }, &mut records);
             }
             Input::IsrProposalCompleted { proposal, answer } => {

@@ -9,7 +9,7 @@ use klamm_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{PartitionHandle, WeakPartition};
+use super::WeakPartition;
 use crate::clock::Clock;
 
 /// The times at which partitions need their next tick. A partition in which time alone changes nothing has no
@@ -56,11 +56,11 @@ impl PartitionTimers {
         Self(Arc::new(Shared { clock, heap: Mutex::default(), earlier: Notify::new() }))
     }
 
-    /// Schedules a tick of `partition` at `at` or soon after. The caller holds the partition's lock.
-    pub(crate) fn set(&self, at: Timestamp, partition: &PartitionHandle) {
+    /// Schedules a tick of `partition` at `at` or soon after.
+    pub(crate) fn set(&self, at: Timestamp, partition: WeakPartition) {
         let mut heap = self.0.heap.lock();
         let is_earliest = heap.peek().is_none_or(|Reverse(first)| at < first.at);
-        heap.push(Reverse(Entry { at, partition: partition.downgrade() }));
+        heap.push(Reverse(Entry { at, partition }));
         drop(heap);
         if is_earliest {
             self.0.earlier.notify_one();

@@ -8,6 +8,7 @@
 //! each; if these stand still, the broker has itself fenced. `docs/reference/failures.md` has the rules.
 
 mod calls;
+mod catch_up_window;
 mod threads;
 mod timed_fs;
 
@@ -28,6 +29,7 @@ pub(crate) use threads::{DiskThreads, wait_unless};
 use crate::blocking::run_blocking;
 use crate::config::BrokerConfig;
 use calls::DiskCalls;
+use catch_up_window::CatchUpWindow;
 use timed_fs::TimedFs;
 
 /// The file that a probe writes, syncs and removes.
@@ -63,6 +65,7 @@ pub struct Disk {
     /// For reads of old records by consumers that are near the end of their log, and by those far behind.
     pub(crate) near_reads: Arc<Semaphore>,
     pub(crate) far_reads: Arc<Semaphore>,
+    pub(crate) catch_up: Arc<CatchUpWindow>,
     demotions: AtomicU64,
     /// When the last probe ended, and how long it took. Locked during a probe.
     last_probe: Arc<tokio::sync::Mutex<Option<(Instant, Duration)>>>,
@@ -90,6 +93,7 @@ pub(crate) fn of_config(fs: &mut Arc<dyn LogFs>, config: &BrokerConfig) -> io::R
             backlog_limit: config.disk_backlog_bytes,
             near_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
             far_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
+            catch_up: Arc::new(CatchUpWindow::new()),
             demotions: AtomicU64::new(0),
             last_probe: Arc::default(),
             threads: has_threads.then(DiskThreads::start).transpose()?,

@@ -132,6 +132,56 @@ async fn a_follower_keeps_up_with_acknowledged_records_while_its_flush_does_not_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn followers_that_are_behind_take_turns_on_their_disk() {
+    let cluster = Cluster::wired(&[1, 2], FetcherConfig::default()).await;
+    cluster.create_topic(&[1, 2], &[("min.insync.replicas", "1")]).await;
+    let on = |id, number| cluster.nodes[&id].manager.partition(TOPIC, PartitionId(number)).unwrap();
+    let created = |number, isr: &[i32]| MetadataRecord::PartitionCreated {
+        topic: TOPIC,
+        partition: PartitionId(number),
+        registration: PartitionRegistration::new(
+            vec![BrokerId(1), BrokerId(2)],
+            isr.iter().copied().map(BrokerId).collect(),
+        ),
+    };
+    // Two partitions in the ISR block both flush threads of the follower.
+    cluster.publish(vec![created(1, &[1, 2])]).await;
+    let (unblock, unblocked) = std::sync::mpsc::channel::<()>();
+    let unblocked = Arc::new(Mutex::new(unblocked));
+    let value = "x".repeat(1_000_000);
+    for number in 0..2 {
+        let log = Arc::clone(on(2, number).log());
+        let unblocked = Arc::clone(&unblocked);
+        log.set_flush_listener(FlushListener(Arc::new(move |_| _ = unblocked.lock().unwrap().recv())));
+        on(1, number).append(batch(&[&value]), &options(Acks::Leader)).done().await.unwrap();
+        until("a flush thread blocks", || (log.flushed_end_offset() == Offset(1)).then_some(())).await;
+    }
+
+    let behind = 2..42;
+    let relay = cluster.wire.as_ref().unwrap().relay(1);
+    relay.cut();
+    cluster.publish(behind.clone().map(|number| created(number, &[1])).collect()).await;
+    for number in behind.clone() {
+        on(1, number).append(batch(&[&value]), &options(Acks::All)).done().await.unwrap();
+    }
+    let started = tokio::time::Instant::now();
+    relay.heal();
+    let sent = &cluster.nodes[&1].manager.metrics().replication_bytes_out;
+    until("each has got a response", || (sent.get() >= 42_000_000).then_some(())).await;
+    cluster.append(1, Acks::Leader, &["after the responses"]).await.unwrap();
+    until("the ISR is served", || (on(2, 0).log().log_end_offset() == Offset(2)).then_some(())).await;
+    let appended = behind.clone().filter(|number| on(2, *number).log().log_end_offset() == Offset(1)).count();
+    let have_permits_expired = started.elapsed() >= Duration::from_secs(5);
+    assert!(appended == 33 || have_permits_expired, "{appended} MB in a window of 32 MiB");
+
+    drop(unblock);
+    for number in behind {
+        until("it joins the ISR", || (on(1, number).role().in_sync_replicas.len() == 2).then_some(())).await;
+        assert_eq!(on(2, number).log().flushed_end_offset(), Offset(1));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_raised_fetch_size_brings_more_than_a_mebibyte_per_round_trip() {
     let config = FetcherConfig { partition_bytes_max: 8 << 20, ..FetcherConfig::default() };
     let cluster = Cluster::wired(&[1, 2], config).await;

@@ -126,6 +126,11 @@ impl LogDir {
         self.throughput.take_synced_bytes()
     }
 
+    /// The disk's measured throughput in bytes per second, if it has recently been the limit.
+    pub fn throughput_cap(&self) -> Option<u64> {
+        self.throughput.cap()
+    }
+
     /// The disk's measured throughput in bytes per second, while it is the limit.
     pub fn reached_throughput_cap(&self) -> Option<u64> {
         self.throughput.reached_cap()

@@ -30,9 +30,13 @@ impl FetchGate {
         None
     }
 
-    /// The effects that were held back, in order, once the gate is open.
     #[inline]
-    pub fn release(&mut self, is_closed: impl FnOnce() -> bool) -> Vec<Effect> {
-        if self.held.is_empty() || is_closed() { Vec::new() } else { std::mem::take(&mut self.held) }
+    pub fn is_holding(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// The effects that were held back, in order. Call this once the gate is open.
+    pub fn release(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.held)
     }
 }

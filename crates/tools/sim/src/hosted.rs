@@ -205,8 +205,9 @@ impl Hosted {
         if !self.enter(now, out) {
             return;
         }
-        let is_closed = self.must_stay_out();
-        self.fetch_gate.release(|| is_closed).into_iter().for_each(|effect| self.execute(now, effect, out));
+        if !self.must_stay_out() {
+            self.fetch_gate.release().into_iter().for_each(|effect| self.execute(now, effect, out));
+        }
     }
 
     /// Whether this replica is in sync, and the size of the set.
