@@ -54,14 +54,15 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use klamm_log::{FlushListener, FlushQueue, Log};
 use klamm_replica::{
-    DeletionId, Durability, Event, FetchGate, Input, LogPosition, LogPositionError, Replica, ReplicaConfig,
+    CatchUp, DeletionId, Durability, Event, FetchGate, Input, LogPosition, LogPositionError, Replica,
+    ReplicaConfig,
 };
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
 use crate::metrics::BrokerMetrics;
-use crate::storage::disks::Disk;
+use crate::storage::disks::{CatchUpPermit, Disk};
 
 pub use append::{AppendOptions, Appended, FirstSequence, PendingAppend};
 pub use deletion::PendingDeletion;
@@ -141,7 +142,7 @@ struct Shared {
 struct State {
     replica: Replica,
     fetch_gate: FetchGate,
-    permits: catch_up::Permits,
+    catch_up: CatchUp<CatchUpPermit>,
     turn: Option<catch_up::Turn>,
     deletions: BTreeMap<DeletionId, deletion::Waiting>,
     /// The last id given to an append, deletion or follower fetch.
@@ -214,7 +215,7 @@ impl PartitionHandle {
             lock: PartitionLock::new(State {
                 replica,
                 fetch_gate: FetchGate::default(),
-                permits: catch_up::Permits::default(),
+                catch_up: CatchUp::default(),
                 turn: None,
                 deletions: BTreeMap::new(),
                 last_id: 0,
@@ -308,9 +309,9 @@ impl PartitionHandle {
 
     /// Sends the fetches that may go now, sets the timer, and releases the lock.
     fn leave(&self, mut state: Entered<'_>) {
-        self.release_permits(&mut state);
+        self.update_catch_up(&mut state);
         self.release_fetches(&mut state);
-        let wakeups = [state.replica.next_wakeup(state.ticked_at), state.permits.next_expiry()];
+        let wakeups = [state.replica.next_wakeup(state.ticked_at), state.catch_up.next_expiry()];
         if let Some(at) = wakeups.into_iter().flatten().min()
             && state.wakeup.is_none_or(|set| at < set)
             && !state.closed

@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 pub use backlog::DiskBacklog;
-pub use catch_up::{CATCH_UP_WINDOW_BYTES, CatchUp, CatchUpResponse, catch_up_cost};
+pub use catch_up::{CatchUp, CatchUpResponse, catch_up_window};
 pub use fetch_gate::FetchGate;
 
 /// The number of samples in one hang timeout. The constants below count samples too; the durations in their
@@ -138,6 +138,14 @@ impl DiskHealth {
     }
 }
 
+/// The syncs that have ended in one sample.
+#[derive(Clone, Copy, Debug)]
+struct Syncs {
+    at: u64,
+    mean_micros: u64,
+    bytes: u64,
+}
+
 /// Judges one disk by samples at regular intervals.
 #[derive(Clone, Debug)]
 pub struct DiskMonitor {
@@ -146,8 +154,8 @@ pub struct DiskMonitor {
     now: u64,
     oldest_call: u64,
     synced_at: u64,
-    /// The samples of the window that had syncs: their time, and the mean duration.
-    syncs: VecDeque<(u64, u64)>,
+    /// The samples of the window that had syncs.
+    syncs: VecDeque<Syncs>,
     /// A bit for each sample of the window, which is set if the sample was late. The lowest is the newest.
     late_samples: u64,
     /// Moving averages: the written and the fsynced bytes per second, and the backlog of a burst.
@@ -197,11 +205,11 @@ impl DiskMonitor {
         let written = sample.written_bytes * 1_000 / self.interval_ms;
         self.write_rate = averaged(self.write_rate, written, WINDOW);
         self.steady_write_rate = averaged(self.steady_write_rate, written, STEADY);
-        if let Some(micros) = sample.sync_micros {
+        if let Some(mean_micros) = sample.sync_micros {
             self.synced_at = self.now;
-            self.syncs.push_back((self.now, micros));
+            self.syncs.push_back(Syncs { at: self.now, mean_micros, bytes: 0 });
         }
-        while self.syncs.front().is_some_and(|(at, _)| self.now - at > WINDOW) {
+        while self.syncs.front().is_some_and(|syncs| self.now - syncs.at > WINDOW) {
             self.syncs.pop_front();
         }
         // The probation restarts while the disk is hung, and while no sync shows that it works. Slowness
@@ -219,6 +227,9 @@ impl DiskMonitor {
     /// backlog that still grows does not, because the load is then the same for them.
     pub fn on_logs(&mut self, logs: LogsSample) {
         self.sync_rate = averaged(self.sync_rate, logs.synced_bytes * 1_000 / self.interval_ms, WINDOW);
+        if let Some(syncs) = self.syncs.back_mut() {
+            syncs.bytes += logs.synced_bytes;
+        }
         self.burst_bytes = averaged(self.burst_bytes, logs.burst_bytes, GROWTH);
         if (1..=self.burst_bytes + GROWTH_BYTES_MIN).contains(&logs.burst_bytes) {
             self.on_late_sample();
@@ -276,12 +287,19 @@ impl DiskMonitor {
 
     /// Whether the load explains the latency: none of the `faster` disks shows that it could take as much.
     fn is_slow_from_load(&self, faster: &[PeerDisks]) -> bool {
-        // After a burst, the load is the backlog that is still being fsynced.
-        let load = self.write_rate.max(self.sync_rate);
+        let load = self.write_rate.max(self.slow_sync_rate());
         let comparable = load / 100 * COMPARABLE_PERCENT;
         load >= SATURATING_RATE_MIN
             && self.measured_micros() <= self.interval_ms * 1_000 * BUSY_FACTOR
             && faster.iter().all(|peer| peer.carried_rate.is_some_and(|rate| rate < comparable))
+    }
+
+    /// The bytes per second that were fsynced between the first and the last slow sync. A moving average would understate
+    /// a load that has just begun or ended, such as a catch-up.
+    fn slow_sync_rate(&self) -> u64 {
+        let Some((first, last)) = self.slow_period() else { return 0 };
+        let during = self.syncs.iter().filter(|syncs| first < syncs.at && syncs.at <= last);
+        during.map(|syncs| syncs.bytes).sum::<u64>() * 1_000 / ((last - first) * self.interval_ms)
     }
 
     /// The bytes per second that are fsynced, or steadily written. A burst into the page cache does not show what the disk
@@ -315,13 +333,23 @@ impl DiskMonitor {
         if self.is_hung() {
             return Some(DiskSymptom::Hung);
         }
-        let factor = if self.late_samples.count_ones() >= LATE_SAMPLES_MAX { BUSY_FACTOR } else { 1 };
-        let limit = self.interval_ms * 1_000 * factor;
-        let mut slow = self.syncs.iter().filter(|(_, micros)| *micros > limit);
-        let first = slow.next()?.0;
-        let span = slow.next_back()?.0 - first;
-        let is_slow = span >= WINDOW / 2 && self.syncs.len() >= 3 && self.median_micros() > limit;
+        let (first, last) = self.slow_period()?;
+        let is_slow =
+            last - first >= WINDOW / 2 && self.syncs.len() >= 3 && self.median_micros() > self.slow_micros();
         is_slow.then_some(DiskSymptom::Slow)
+    }
+
+    /// A sync is slow if it takes longer than this.
+    fn slow_micros(&self) -> u64 {
+        let factor = if self.late_samples.count_ones() >= LATE_SAMPLES_MAX { BUSY_FACTOR } else { 1 };
+        self.interval_ms * 1_000 * factor
+    }
+
+    /// The first and the last sample of the window with slow syncs, if there are two.
+    fn slow_period(&self) -> Option<(u64, u64)> {
+        let limit = self.slow_micros();
+        let mut slow = self.syncs.iter().filter(|syncs| syncs.mean_micros > limit);
+        Some((slow.next()?.at, slow.next_back()?.at))
     }
 
     fn is_hung(&self) -> bool {
@@ -338,7 +366,7 @@ impl DiskMonitor {
     }
 
     fn median_micros(&self) -> u64 {
-        let mut micros: Vec<_> = self.syncs.iter().map(|(_, micros)| *micros).collect();
+        let mut micros: Vec<_> = self.syncs.iter().map(|syncs| syncs.mean_micros).collect();
         micros.sort_unstable();
         micros.get(micros.len().saturating_sub(1) / 2).copied().unwrap_or(0)
     }

@@ -5,15 +5,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
 use klamm_replica::{CatchUp, CatchUpResponse, Durability, FetchedRecords};
-use tokio::sync::{AcquireError, OwnedSemaphorePermit};
 
 use super::{PartitionHandle, PartitionTimers, State, WeakPartition};
 use crate::clock::Clock;
-
-pub(super) type Permits = CatchUp<OwnedSemaphorePermit>;
+use crate::storage::disks::CatchUpPermit;
 
 /// A follower's place in the queue for the window, until this is dropped.
-pub(super) type Turn = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send>>;
+pub(super) type Turn = Pin<Box<dyn Future<Output = CatchUpPermit> + Send>>;
 
 /// Ticks a partition when its turn has come. The caller may hold the lock of another partition.
 struct TickOnTurn {
@@ -30,17 +28,17 @@ impl Wake for TickOnTurn {
 
 impl State {
     /// Gives up the permits and the place in the queue, for a partition that will not run again.
-    pub(super) fn leave_catch_up(&mut self) {
-        self.permits = Permits::default();
+    pub(super) fn end_catch_up(&mut self) {
+        self.catch_up = CatchUp::default();
         self.turn = None;
     }
 }
 
 impl PartitionHandle {
     /// Whether the follower may append fetched `records` of this size now.
-    pub(super) fn admit_records(&self, state: &mut State, records: &FetchedRecords, bytes: usize) -> bool {
-        if !self.needs_permits(state) {
-            state.permits.reset();
+    pub(super) fn admit_records(&self, state: &mut State, records: &FetchedRecords, bytes: u64) -> bool {
+        // The last response of a follower that stays out must not make it near, or it would rejoin again and again.
+        if self.is_in_isr() || self.must_stay_out(&state.catch_up) {
             return true;
         }
         let response = CatchUpResponse {
@@ -49,13 +47,15 @@ impl PartitionHandle {
             high_watermark: records.high_watermark,
             bytes,
         };
-        let try_acquire = || self.shared.disks.current().catch_up.try_acquire(bytes, self.log().log_dir());
-        state.permits.on_response(self.now(), response, try_acquire)
+        let window = Arc::clone(&self.shared.disks.current().catch_up);
+        let has_room = !self.takes_turns(state) || window.has_room(self.log().log_dir());
+        let is_flushed = state.config.durability == Durability::Flushed;
+        state.catch_up.on_response(self.now(), response, has_room, || is_flushed.then(|| window.take(bytes)))
     }
 
     /// Whether the next fetch must wait for its turn. `turn` is its place in the queue, if it has one already.
     pub(super) fn waits_for_turn(&self, state: &mut State, turn: Option<Turn>) -> bool {
-        let Some(bytes) = state.permits.wanted_bytes().filter(|_| self.needs_permits(state)) else {
+        let Some(bytes) = state.catch_up.wanted_bytes().filter(|_| self.takes_turns(state)) else {
             return false;
         };
         let mut turn = turn.unwrap_or_else(|| {
@@ -68,24 +68,29 @@ impl PartitionHandle {
             clock: self.context.clock,
         }));
         match turn.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(Ok(permit)) => state.permits.on_permit(self.now(), permit),
-            Poll::Ready(Err(_closed)) => {}
+            Poll::Ready(permit) => state.catch_up.on_permit(self.now(), permit),
             Poll::Pending => state.turn = Some(turn),
         }
         state.turn.is_some()
     }
 
-    pub(super) fn release_permits(&self, state: &mut State) {
+    /// Follows each step of the replica.
+    pub(super) fn update_catch_up(&self, state: &mut State) {
         if state.closed {
-            state.leave_catch_up();
-        } else if state.permits.next_expiry().is_some() {
-            state.permits.release(self.now(), self.log().flushed_end_offset());
+            return state.end_catch_up();
+        }
+        if state.catch_up.has_begun() && self.is_in_isr() {
+            state.catch_up.on_joined();
+        }
+        if state.catch_up.next_expiry().is_some() {
+            state.catch_up.release(self.now(), self.log().flushed_end_offset());
         }
     }
 
-    /// With `write.caching`, no flush follows a response, and no producer waits for one.
-    fn needs_permits(&self, state: &State) -> bool {
+    /// With `write.caching`, no flush follows a response. Below the minimum ISR, producers need this replica now.
+    fn takes_turns(&self, state: &State) -> bool {
+        let role = self.role.load();
         state.config.durability == Durability::Flushed
-            && !self.role.load().in_sync_replicas.contains(&self.context.node)
+            && role.in_sync_replicas.len() >= role.min_in_sync_replicas
     }
 }

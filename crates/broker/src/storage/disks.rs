@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+pub(crate) use catch_up_window::CatchUpPermit;
 pub(crate) use threads::{DiskThreads, wait_unless};
 
 use crate::blocking::run_blocking;
@@ -93,7 +94,7 @@ pub(crate) fn of_config(fs: &mut Arc<dyn LogFs>, config: &BrokerConfig) -> io::R
             backlog_limit: config.disk_backlog_bytes,
             near_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
             far_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
-            catch_up: Arc::new(CatchUpWindow::new()),
+            catch_up: Arc::default(),
             demotions: AtomicU64::new(0),
             last_probe: Arc::default(),
             threads: has_threads.then(DiskThreads::start).transpose()?,

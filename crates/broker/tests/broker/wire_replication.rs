@@ -172,7 +172,7 @@ async fn followers_that_are_behind_take_turns_on_their_disk() {
     until("the ISR is served", || (on(2, 0).log().log_end_offset() == Offset(2)).then_some(())).await;
     let appended = behind.clone().filter(|number| on(2, *number).log().log_end_offset() == Offset(1)).count();
     let have_permits_expired = started.elapsed() >= Duration::from_secs(5);
-    assert!(appended == 33 || have_permits_expired, "{appended} MB in a window of 32 MiB");
+    assert!(appended == 34 || have_permits_expired, "{appended} MB in a window of 32 MiB");
 
     drop(unblock);
     for number in behind {

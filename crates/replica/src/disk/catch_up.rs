@@ -1,36 +1,38 @@
 //! Makes the followers that are behind take turns on their disk.
 //!
 //! A broker that returns would otherwise fetch for all partitions at once. Its disk then has many seconds of writes queued,
-//! and producers wait behind them as soon as a partition rejoins the ISR. So a follower outside the ISR needs a *permit* `P`
-//! for each response, from before its fetch until the records are flushed. The permits of a disk add up to its *catch-up window*.
+//! and producers wait behind them as soon as a partition rejoins the ISR. So a follower outside the ISR holds a *permit* `P`
+//! for each response, from before its fetch until the records are flushed. It fetches only while the permits of its disk
+//! add up to less than the *catch-up window*.
 //!
 //! A follower that has reached the leader's high watermark needs no permit, because producers may wait for it from then on.
 
 use klamm_types::{Offset, Timestamp};
 
-/// The window of a disk whose throughput cap is unknown or high.
-pub const CATCH_UP_WINDOW_BYTES: u32 = 32 << 20;
+use super::DiskHealth;
+
 const WINDOW_BYTES_MIN: u64 = 2 << 20;
-/// Otherwise the window is what the disk writes in a second, divided by this number.
+const WINDOW_BYTES_MAX: u64 = 32 << 20;
+/// The window is what the disk writes in a second, divided by this number.
 const CAP_PART: u64 = 8;
-/// Permits expire, so that a leader that is throttled or gone, or a log that is not flushed, cannot stop the other followers.
-const RESPONSE_TIMEOUT_MS: i64 = 250;
+/// A fetch keeps its permit for about half the time in which the disk writes the window. So long links and slow leaders
+/// can still supply twice the disk's throughput.
+const RESPONSE_TIMEOUT_MS: i64 = 60;
+/// A log that is not flushed must not stop the others.
 const FLUSH_TIMEOUT_MS: i64 = 5_000;
 
-/// How much of [`CATCH_UP_WINDOW_BYTES`] a response takes, on a disk with this throughput `cap`.
-pub fn catch_up_cost(bytes: usize, cap: Option<u64>) -> u32 {
-    let whole = u64::from(CATCH_UP_WINDOW_BYTES);
-    let window = cap.map_or(whole, |cap| (cap / CAP_PART).clamp(WINDOW_BYTES_MIN, whole));
-    u32::try_from((bytes as u64).min(window) * whole / window).unwrap_or(CATCH_UP_WINDOW_BYTES)
+/// The size of the window in bytes, on a disk with this throughput `cap`.
+pub fn catch_up_window(cap: Option<u64>) -> u64 {
+    cap.map_or(WINDOW_BYTES_MAX, |cap| (cap / CAP_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX))
 }
 
-/// A response with records, to a follower outside the ISR.
+/// A response to a follower outside the ISR.
 #[derive(Clone, Copy, Debug)]
 pub struct CatchUpResponse {
     pub start_offset: Offset,
     pub end_offset: Offset,
     pub high_watermark: Offset,
-    pub bytes: usize,
+    pub bytes: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,7 +41,7 @@ enum Stage {
     Unknown,
     /// The next fetch waits for a permit for the size of the last response.
     Behind {
-        bytes: usize,
+        bytes: u64,
     },
     /// The pending fetch has had its turn.
     Admitted,
@@ -49,7 +51,7 @@ enum Stage {
 #[derive(Debug)]
 struct Held<P> {
     _permit: P,
-    /// `None` until the response arrives.
+    /// `None` for the permit of a pending fetch.
     end_offset: Option<Offset>,
     expires_at: Timestamp,
 }
@@ -68,17 +70,29 @@ impl<P> Default for CatchUp<P> {
 }
 
 impl<P> CatchUp<P> {
-    /// Called while the follower needs no permits, such as in the ISR.
-    pub fn reset(&mut self) {
+    pub fn on_joined(&mut self) {
         self.stage = Stage::Unknown;
     }
 
-    /// Returns whether the records may be appended. If not, they are fetched again in the follower's turn.
+    /// Whether the follower has got a response since it was last in the ISR.
+    pub fn has_begun(&self) -> bool {
+        self.stage != Stage::Unknown
+    }
+
+    /// Like [`DiskHealth::should_stay_out`]. But a follower that the leader may wait for joins first and then leaves, unless
+    /// its disk is hung. Producers would otherwise wait for the whole lag time.
+    pub fn should_stay_out(&self, health: DiskHealth, in_sync: usize, minimum: usize) -> bool {
+        health.should_stay_out(in_sync, minimum) && (health.is_hung() || self.stage != Stage::Near)
+    }
+
+    /// Returns whether the records may be appended. If not, they are fetched again in the follower's turn. `permit` is
+    /// for their size, and `None` if they are not going to be flushed.
     pub fn on_response(
         &mut self,
         now: Timestamp,
         response: CatchUpResponse,
-        try_acquire: impl FnOnce() -> Option<P>,
+        has_room: bool,
+        permit: impl FnOnce() -> Option<P>,
     ) -> bool {
         if self.stage == Stage::Near || response.start_offset >= response.high_watermark {
             self.stage = Stage::Near;
@@ -87,26 +101,19 @@ impl<P> CatchUp<P> {
         if response.bytes == 0 {
             return true;
         }
-        let end_offset = Some(response.end_offset);
-        let expires_at = now.plus_millis(FLUSH_TIMEOUT_MS);
-        let was_admitted = self.stage == Stage::Admitted;
-        self.stage = Stage::Behind { bytes: response.bytes };
-        if let Some(held) = self.held.iter_mut().find(|held| held.end_offset.is_none()) {
-            held.end_offset = end_offset;
-            held.expires_at = expires_at;
-        } else if let Some(_permit) = try_acquire() {
-            self.held.push(Held { _permit, end_offset, expires_at });
-        } else if !was_admitted {
-            return false;
+        let may_append = has_room || self.stage == Stage::Admitted;
+        let is_near = may_append && response.end_offset >= response.high_watermark;
+        self.stage = if is_near { Stage::Near } else { Stage::Behind { bytes: response.bytes } };
+        if may_append && let Some(permit) = permit() {
+            let expires_at = now.plus_millis(FLUSH_TIMEOUT_MS);
+            self.held.push(Held { _permit: permit, end_offset: Some(response.end_offset), expires_at });
         }
-        if response.end_offset >= response.high_watermark {
-            self.stage = Stage::Near;
-        }
-        true
+        self.held.retain(|held| held.end_offset.is_some());
+        may_append
     }
 
     /// The bytes for which the next fetch needs a permit; `None` if it may be sent.
-    pub fn wanted_bytes(&self) -> Option<usize> {
+    pub fn wanted_bytes(&self) -> Option<u64> {
         match self.stage {
             Stage::Behind { bytes } => Some(bytes),
             Stage::Unknown | Stage::Admitted | Stage::Near => None,

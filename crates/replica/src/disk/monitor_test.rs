@@ -211,6 +211,24 @@ fn the_last_disk_to_write_out_a_burst_is_not_demoted() {
 }
 
 #[test]
+fn a_short_catch_up_after_a_restart_is_compared_by_its_own_rate() {
+    let is_demoted = |catch_up_mib: u64| {
+        let peers = [Some(PeerDisks { sync_micros: 1_000, carried_rate: Some(16 << 20) }); 2];
+        let mut monitor = DiskMonitor::new(3_000);
+        (1..=80).any(|number| {
+            let (millis, mib) = if number <= 28 { (600, catch_up_mib) } else { (5, 16) };
+            let bytes = (mib << 20) / 4;
+            monitor.on_sample(DiskSample { written_bytes: bytes, ..synced(millis) });
+            monitor.on_logs(LogsSample { synced_bytes: bytes, burst_bytes: 0 });
+            monitor.on_peer_latencies(&peers);
+            monitor.health().is_demoted()
+        })
+    };
+    assert!(!is_demoted(25));
+    assert!(is_demoted(16));
+}
+
+#[test]
 fn cached_writes_show_what_a_disk_can_take_once_they_are_steady() {
     let is_demoted = |samples| {
         let sample = |millis| DiskSample { written_bytes: 1 << 20, ..synced(millis) };

@@ -1,33 +1,50 @@
 //! Hands out the permits of a disk to the followers that [catch up](klamm_replica::CatchUp), in the order of their requests.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use klamm_log::LogDir;
-use klamm_replica::{CATCH_UP_WINDOW_BYTES, catch_up_cost};
-use tokio::sync::{AcquireError, Mutex, OwnedSemaphorePermit, Semaphore};
+use klamm_replica::catch_up_window;
+use tokio::sync::{Mutex, Notify};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CatchUpWindow {
-    /// Only the first follower in this queue computes its cost, because the cap may become known while the others wait.
+    /// Only the first follower in this queue waits for `released`.
     queue: Mutex<()>,
-    permits: Arc<Semaphore>,
+    used_bytes: AtomicU64,
+    released: Notify,
+}
+
+/// Occupies a part of the window until it is dropped.
+#[derive(Debug)]
+pub(crate) struct CatchUpPermit {
+    window: Arc<CatchUpWindow>,
+    bytes: u64,
+}
+
+impl Drop for CatchUpPermit {
+    fn drop(&mut self) {
+        self.window.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.window.released.notify_one();
+    }
 }
 
 impl CatchUpWindow {
-    pub(super) fn new() -> Self {
-        Self { queue: Mutex::new(()), permits: Arc::new(Semaphore::new(CATCH_UP_WINDOW_BYTES as usize)) }
+    pub(crate) fn has_room(&self, dir: &LogDir) -> bool {
+        self.used_bytes.load(Ordering::Relaxed) < catch_up_window(dir.throughput_cap())
     }
 
-    pub(crate) fn try_acquire(&self, bytes: usize, dir: &LogDir) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.permits).try_acquire_many_owned(catch_up_cost(bytes, dir.throughput_cap())).ok()
+    /// Takes a permit even if the window is full.
+    pub(crate) fn take(self: Arc<Self>, bytes: u64) -> CatchUpPermit {
+        self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
+        CatchUpPermit { window: self, bytes }
     }
 
-    pub(crate) async fn acquire(
-        self: Arc<Self>,
-        bytes: usize,
-        dir: Arc<LogDir>,
-    ) -> Result<OwnedSemaphorePermit, AcquireError> {
+    pub(crate) async fn acquire(self: Arc<Self>, bytes: u64, dir: Arc<LogDir>) -> CatchUpPermit {
         let _first = self.queue.lock().await;
-        Arc::clone(&self.permits).acquire_many_owned(catch_up_cost(bytes, dir.throughput_cap())).await
+        while !self.has_room(&dir) {
+            self.released.notified().await;
+        }
+        Arc::clone(&self).take(bytes)
     }
 }
