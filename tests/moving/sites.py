@@ -132,8 +132,13 @@ class Site:
         return run([KLAMM, *command.split(), *where], check, stdin)
 
     def records(self, topic: str) -> list[dict[str, Any]]:
-        printed = self.klamm(f"topic consume {topic} --committed --format json").stdout
-        return [json.loads(line) for line in printed.splitlines()]
+        command = f"topic consume {topic} --committed --format json"
+        done = self.klamm(command, check=False)
+        # Retention may delete a segment during the read, but only every few seconds.
+        if "OFFSET_OUT_OF_RANGE" in done.stderr:
+            done = self.klamm(command, check=False)
+        assert done.returncode == 0, f"{command}: {done.stderr}"
+        return [json.loads(line) for line in done.stdout.splitlines()]
 
     def client(self, user: str) -> dict[str, str]:
         return {"bootstrap.servers": self.for_users} | login(user)

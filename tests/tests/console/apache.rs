@@ -37,7 +37,7 @@ async fn apache_kafka_is_seen_and_changed() {
     let kafka = Kafka::start(&jars, &spec).await.unwrap();
     let admin = Admin::new(Cluster::new(kafka.bootstrap(), ClientOptions::default()));
     let browser = Browser::open(kafka.bootstrap()).await;
-    see_and_change(&browser, &admin).await;
+    see_and_change(&browser, &admin, "the retention policy to use on log segments").await;
 
     assert_eq!(browser.post("/new-topic", &[("name", "jobs"), ("partitions", "1")]).await.status, 303);
     for timestamp in 1..=3 {

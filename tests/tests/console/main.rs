@@ -71,7 +71,7 @@ async fn produce(admin: &Admin, at: &TopicPartition, timestamp: i64, key: &str, 
 async fn a_cluster_is_seen_and_changed_in_the_browser() {
     let cluster = one_node().await;
     let browser = Browser::open(cluster.bootstrap()).await;
-    see_and_change(&browser, &cluster.admin()).await;
+    see_and_change(&browser, &cluster.admin(), "How old records are removed").await;
     mirrors::a_mirror_shows_its_lag_and_its_failures(&browser, &cluster.admin()).await;
     steps!(&cluster; queues::share_groups_and_streams_groups_are_seen_and_reset);
 }
@@ -106,8 +106,8 @@ async fn records_deleted_unread_are_counted(browser: &Browser, admin: &Admin) {
     assert!(page.contains(">2 deleted unread<") && page.contains(">0 records<"), "{page}");
 }
 
-/// From a cluster of one node without topics to the same.
-async fn see_and_change(browser: &Browser, admin: &Admin) {
+/// From a cluster of one node without topics to the same. The help texts of settings are the broker's own.
+async fn see_and_change(browser: &Browser, admin: &Admin, cleanup_policy_help: &str) {
     let empty = browser.get("/topics").await;
     assert!(empty.body.contains("There is no topic yet"), "{}", empty.body);
     let settings = "max.message.bytes=8388608\ndelete.retention.ms=3d";
@@ -120,7 +120,7 @@ async fn see_and_change(browser: &Browser, admin: &Admin) {
     large_records_are_cut_visibly(browser, admin).await;
     live::every_record_is_shown_or_named(browser, admin).await;
     others_change_nothing(browser).await;
-    brokers_and_partitions_are_listed(browser).await;
+    brokers_and_partitions_are_listed(browser, cleanup_policy_help).await;
     bad_input_is_explained(browser).await;
 
     let session = Session::open(browser);
@@ -340,7 +340,7 @@ async fn groups_are_reset_as_previewed(browser: &Browser, admin: &Admin) {
     );
 }
 
-async fn brokers_and_partitions_are_listed(browser: &Browser) {
+async fn brokers_and_partitions_are_listed(browser: &Browser, cleanup_policy_help: &str) {
     browser.see("/cluster", "Active controller</span><strong>1<").await;
     browser.see("/broker?id=1", "Disk in use").await;
     browser.see("/topics?sort=size", " MiB</td>").await;
@@ -352,7 +352,7 @@ async fn brokers_and_partitions_are_listed(browser: &Browser) {
         "title=\"259200000\">3 days<",
         "title=\"9223372036854775807\">no limit<",
         ">8 MiB<",
-        "How old records are removed",
+        cleanup_policy_help,
     ] {
         assert!(settings.contains(text), "{text}: {settings}");
     }

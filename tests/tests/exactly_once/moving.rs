@@ -93,6 +93,12 @@ async fn kafka_streams_moves_from_kafka_with_its_state() {
     words += write(&producer, LINES).await;
     application.terminate().await;
     words += write(&producer, 2 * LINES).await;
+    // `mirror stop` fails while a topic has no copy, and the copier looks for new topics only every few seconds.
+    let admin = site.klamm.admin();
+    let find = async || {
+        admin.wait_for_leaders("word-count-counts-changelog").await.map_err(|error| error.to_string())
+    };
+    wait_for("a copy of the changelog", PATIENCE, find).await.unwrap();
     let klamm = site.switch_over().await;
 
     let producer = Producer::new(klamm.client(), ProducerOptions::default());
