@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
-use klamm_replica::{CatchUp, CatchUpResponse, Durability, FetchedRecords};
+use klamm_replica::{CatchUp, CatchUpResponse, FetchedRecords};
 
 use super::{PartitionHandle, PartitionTimers, State, WeakPartition};
 use crate::clock::Clock;
@@ -48,14 +48,13 @@ impl PartitionHandle {
             bytes,
         };
         let window = Arc::clone(&self.shared.disks.current().catch_up);
-        let has_room = !self.takes_turns(state) || window.has_room(self.log().log_dir());
-        let is_flushed = state.config.durability == Durability::Flushed;
-        state.catch_up.on_response(self.now(), response, has_room, || is_flushed.then(|| window.take(bytes)))
+        let has_room = !self.takes_turns() || window.has_room(self.log().log_dir());
+        state.catch_up.on_response(self.now(), response, has_room, || window.take(bytes))
     }
 
     /// Whether the next fetch must wait for its turn. `turn` is its place in the queue, if it has one already.
     pub(super) fn waits_for_turn(&self, state: &mut State, turn: Option<Turn>) -> bool {
-        let Some(bytes) = state.catch_up.wanted_bytes().filter(|_| self.takes_turns(state)) else {
+        let Some(bytes) = state.catch_up.wanted_bytes().filter(|_| self.takes_turns()) else {
             return false;
         };
         let mut turn = turn.unwrap_or_else(|| {
@@ -82,15 +81,14 @@ impl PartitionHandle {
         if state.catch_up.has_begun() && self.is_in_isr() {
             state.catch_up.on_joined();
         }
-        if state.catch_up.next_expiry().is_some() {
+        if state.catch_up.has_permits() {
             state.catch_up.release(self.now(), self.log().flushed_end_offset());
         }
     }
 
-    /// With `write.caching`, no flush follows a response. Below the minimum ISR, producers need this replica now.
-    fn takes_turns(&self, state: &State) -> bool {
+    /// Below the minimum ISR, producers need this replica now.
+    fn takes_turns(&self) -> bool {
         let role = self.role.load();
-        state.config.durability == Durability::Flushed
-            && role.in_sync_replicas.len() >= role.min_in_sync_replicas
+        role.in_sync_replicas.len() >= role.min_in_sync_replicas
     }
 }

@@ -102,8 +102,10 @@ impl PartitionHandle {
             }
             Effect::AdvanceLogEnd(_) => {
                 waiters.wake(Interest::Anything);
-                // With `write.caching`, nothing else requests this flush.
-                self.flush_backlog();
+                // With `write.caching`, nothing else requests these flushes.
+                if !self.flush_backlog() && state.catch_up.has_permits() {
+                    self.shared.flush_queue.request(&self.shared.log);
+                }
             }
             Effect::AdvanceHighWatermark(offset) => {
                 self.shared.log.advance_high_watermark(offset);

@@ -133,6 +133,11 @@ async fn a_follower_keeps_up_with_acknowledged_records_while_its_flush_does_not_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_that_are_behind_take_turns_on_their_disk() {
+    catch_up_behind_blocked_flushes("false").await;
+    catch_up_behind_blocked_flushes("true").await;
+}
+
+async fn catch_up_behind_blocked_flushes(write_caching: &str) {
     let cluster = Cluster::wired(&[1, 2], FetcherConfig::default()).await;
     cluster.create_topic(&[1, 2], &[("min.insync.replicas", "1")]).await;
     let on = |id, number| cluster.nodes[&id].manager.partition(TOPIC, PartitionId(number)).unwrap();
@@ -157,6 +162,7 @@ async fn followers_that_are_behind_take_turns_on_their_disk() {
         until("a flush thread blocks", || (log.flushed_end_offset() == Offset(1)).then_some(())).await;
     }
 
+    cluster.set("write.caching", write_caching).await;
     let behind = 2..42;
     let relay = cluster.wire.as_ref().unwrap().relay(1);
     relay.cut();
@@ -177,7 +183,8 @@ async fn followers_that_are_behind_take_turns_on_their_disk() {
     drop(unblock);
     for number in behind {
         until("it joins the ISR", || (on(1, number).role().in_sync_replicas.len() == 2).then_some(())).await;
-        assert_eq!(on(2, number).log().flushed_end_offset(), Offset(1));
+        until("it is flushed", || (on(2, number).log().flushed_end_offset() == Offset(1)).then_some(()))
+            .await;
     }
 }
 

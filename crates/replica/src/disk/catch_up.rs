@@ -86,13 +86,13 @@ impl<P> CatchUp<P> {
     }
 
     /// Returns whether the records may be appended. If not, they are fetched again in the follower's turn. `permit` is
-    /// for their size, and `None` if they are not going to be flushed.
+    /// for their size.
     pub fn on_response(
         &mut self,
         now: Timestamp,
         response: CatchUpResponse,
         has_room: bool,
-        permit: impl FnOnce() -> Option<P>,
+        permit: impl FnOnce() -> P,
     ) -> bool {
         if self.stage == Stage::Near || response.start_offset >= response.high_watermark {
             self.stage = Stage::Near;
@@ -104,9 +104,9 @@ impl<P> CatchUp<P> {
         let may_append = has_room || self.stage == Stage::Admitted;
         let is_near = may_append && response.end_offset >= response.high_watermark;
         self.stage = if is_near { Stage::Near } else { Stage::Behind { bytes: response.bytes } };
-        if may_append && let Some(permit) = permit() {
+        if may_append {
             let expires_at = now.plus_millis(FLUSH_TIMEOUT_MS);
-            self.held.push(Held { _permit: permit, end_offset: Some(response.end_offset), expires_at });
+            self.held.push(Held { _permit: permit(), end_offset: Some(response.end_offset), expires_at });
         }
         self.held.retain(|held| held.end_offset.is_some());
         may_append
@@ -129,6 +129,10 @@ impl<P> CatchUp<P> {
     /// Returns the permits whose records are flushed, and those that have expired.
     pub fn release(&mut self, now: Timestamp, flushed_end: Offset) {
         self.held.retain(|held| now < held.expires_at && held.end_offset.is_none_or(|end| flushed_end < end));
+    }
+
+    pub fn has_permits(&self) -> bool {
+        !self.held.is_empty()
     }
 
     /// When to call [`release`](Self::release) at the latest; `None` without permits.

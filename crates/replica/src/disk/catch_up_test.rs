@@ -15,7 +15,7 @@ fn response(start: i64, end: i64, high_watermark: i64) -> CatchUpResponse {
 fn admitted() -> CatchUp<()> {
     let mut follower = CatchUp::default();
     assert_eq!(follower.wanted_bytes(), None);
-    assert!(!follower.on_response(Timestamp(0), response(0, 10, 100), false, || Some(())));
+    assert!(!follower.on_response(Timestamp(0), response(0, 10, 100), false, || ()));
     assert_eq!(follower.wanted_bytes(), Some(MIB));
     assert_eq!(follower.next_expiry(), None);
     follower.on_permit(Timestamp(0), ());
@@ -26,11 +26,11 @@ fn admitted() -> CatchUp<()> {
 #[test]
 fn a_permit_lasts_from_the_fetch_to_the_flush() {
     let mut follower = admitted();
-    assert!(follower.on_response(Timestamp(1), response(0, 10, 100), false, || Some(())));
+    assert!(follower.on_response(Timestamp(1), response(0, 10, 100), false, || ()));
     assert_eq!(follower.wanted_bytes(), Some(MIB));
     assert_eq!(follower.next_expiry(), Some(Timestamp(5_001)));
     follower.release(Timestamp(1_000), Offset(9));
-    assert!(follower.next_expiry().is_some());
+    assert!(follower.has_permits());
     follower.release(Timestamp(1_000), Offset(10));
     assert_eq!(follower.next_expiry(), None);
 }
@@ -40,14 +40,14 @@ fn a_fetch_on_a_long_link_loses_its_permit_but_its_response_counts() {
     let mut follower = admitted();
     follower.release(Timestamp(60), Offset(0));
     assert_eq!(follower.next_expiry(), None);
-    assert!(follower.on_response(Timestamp(180), response(0, 10, 100), false, || Some(())));
-    assert!(follower.next_expiry().is_some());
+    assert!(follower.on_response(Timestamp(180), response(0, 10, 100), false, || ()));
+    assert!(follower.has_permits());
 }
 
 #[test]
 fn a_log_that_is_never_flushed_loses_its_permit() {
     let mut follower = CatchUp::default();
-    assert!(follower.on_response(Timestamp(0), response(0, 10, 100), true, || Some(())));
+    assert!(follower.on_response(Timestamp(0), response(0, 10, 100), true, || ()));
     follower.release(follower.next_expiry().unwrap(), Offset(0));
     assert_eq!(follower.next_expiry(), None);
 }
@@ -56,11 +56,11 @@ fn a_log_that_is_never_flushed_loses_its_permit() {
 fn a_follower_that_producers_may_wait_for_never_queues() {
     for reaching in [response(100, 100, 100), response(100, 110, 100), response(90, 100, 100)] {
         let mut follower = CatchUp::default();
-        assert!(follower.on_response(Timestamp(0), reaching, true, || Some(())));
-        assert!(follower.on_response(Timestamp(1), response(110, 120, 500), false, || Some(())));
+        assert!(follower.on_response(Timestamp(0), reaching, true, || ()));
+        assert!(follower.on_response(Timestamp(1), response(110, 120, 500), false, || ()));
         assert_eq!(follower.wanted_bytes(), None);
         follower.on_joined();
-        assert!(!follower.on_response(Timestamp(2), response(120, 500, 500), false, || Some(())));
+        assert!(!follower.on_response(Timestamp(2), response(120, 500, 500), false, || ()));
         assert_eq!(follower.wanted_bytes(), Some(MIB));
     }
 }
@@ -73,7 +73,7 @@ fn a_demotion_stops_a_follower_only_while_producers_do_not_wait_for_it() {
     };
     let mut follower = admitted();
     assert_eq!(stays_out(&follower), [true, true]);
-    assert!(follower.on_response(Timestamp(1), response(0, 100, 100), true, || Some(())));
+    assert!(follower.on_response(Timestamp(1), response(0, 100, 100), true, || ()));
     assert_eq!(stays_out(&follower), [false, true]);
     follower.on_joined();
     assert_eq!(stays_out(&follower), [true, true]);
