@@ -30,8 +30,12 @@ async fn the_copy_is_exact_although_leaders_and_copiers_are_killed() {
     let mut partitions = create(&sites.source, "codecs", 5, &[KEEP]).await;
     partitions.push(high_partition(&sites.source).await);
     partitions.extend(create(&sites.source, "tiered", 1, &[KEEP, ("segment.bytes", "1048576")]).await);
-    let compacted =
-        [("cleanup.policy", "compact"), ("segment.ms", "500"), ("min.cleanable.dirty.ratio", "0.01")];
+    // The maximum lag also rolls a segment that gets no more records.
+    let compacted = [
+        ("cleanup.policy", "compact"),
+        ("max.compaction.lag.ms", "500"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+    ];
     let keys = create(&sites.source, "keys", 1, &compacted).await.remove(0);
     let orders = create(&sites.source, "orders", 1, &[]).await.remove(0);
     let codecs = Codec::ALL.into_iter().chain([Codec::None; 2]);

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_replica::{CatchUp, DiskBacklog};
+use klamm_replica::DiskBacklog;
 use klamm_types::Offset;
 use tokio::sync::Semaphore;
 
 use super::PartitionHandle;
-use crate::storage::disks::CatchUpPermit;
 
 /// A consumer that is at most about this far behind, or past the recovery point, does not queue behind those that replay a log.
 const NEAR_BYTES: u128 = 1 << 20;
@@ -40,21 +39,12 @@ impl PartitionHandle {
     }
 
     /// Whether this follower must not fetch, because its disk is too far behind or is demoted.
-    pub(super) fn must_hold_fetch(&self, catch_up: &CatchUp<CatchUpPermit>) -> bool {
-        let is_in_sync = self.is_in_isr();
-        (!is_in_sync && self.must_stay_out(catch_up))
-            || (self.disk_backlog().holds_follower(is_in_sync) && self.flush_backlog())
-    }
-
-    /// Whether a follower outside the ISR must stop, because its disk is demoted.
-    pub(super) fn must_stay_out(&self, catch_up: &CatchUp<CatchUpPermit>) -> bool {
+    pub(super) fn must_hold_fetch(&self) -> bool {
         let role = self.role.load();
+        let is_in_sync = role.in_sync_replicas.contains(&self.context.node);
         let health = self.shared.disks.current().health();
-        catch_up.should_stay_out(health, role.in_sync_replicas.len(), role.min_in_sync_replicas)
-    }
-
-    pub(super) fn is_in_isr(&self) -> bool {
-        self.role.load().in_sync_replicas.contains(&self.context.node)
+        (!is_in_sync && health.should_stay_out(role.in_sync_replicas.len(), role.min_in_sync_replicas))
+            || (self.disk_backlog().holds_follower(is_in_sync) && self.flush_backlog())
     }
 
     /// Requests a flush if the log has a backlog, and returns whether it has.
