@@ -309,7 +309,7 @@ impl PartitionHandle {
 
     /// Sends the fetches that may go now, sets the timer, and releases the lock.
     fn leave(&self, mut state: Entered<'_>) {
-        self.update_catch_up(&mut state);
+        self.release_permits(&mut state);
         self.release_fetches(&mut state);
         let wakeups = [state.replica.next_wakeup(state.ticked_at), state.catch_up.next_expiry()];
         if let Some(at) = wakeups.into_iter().flatten().min()

@@ -299,6 +299,8 @@ pub enum Event {
     FollowerFetched { id: FollowerFetchId, fetch: FollowerFetch },
     /// A follower repeated its fetch with a higher flushed offset. This gets no response.
     FollowerFlushed(FollowerFetch),
+    /// The stream of this follower's fetches has ended.
+    FollowerDisconnected(BrokerId),
     /// A fetch of this replica got a result.
     FetchCompleted { fetch: FetchId, answer: FetchResponse },
     /// A proposal of this replica got a result.

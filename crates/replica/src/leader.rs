@@ -178,6 +178,18 @@ impl Leader {
         self.complete_deletions(partition, step);
     }
 
+    pub(crate) fn on_follower_disconnected(
+        &mut self,
+        broker: BrokerId,
+        partition: &mut Partition,
+        step: &mut Step<'_>,
+    ) {
+        for (_, progress) in self.followers.iter_mut().filter(|(follower, _)| **follower == broker) {
+            progress.discount(step.now);
+        }
+        self.maybe_advance_high_watermark(partition, step);
+    }
+
     pub(crate) fn on_brokers_changed(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
         self.maybe_propose(partition, step);
         self.maybe_advance_high_watermark(partition, step);

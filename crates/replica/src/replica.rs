@@ -39,6 +39,7 @@ pub(crate) enum Role {
 /// | `AppendRequested` | refuses | refuses | `Append`, or refuses | refuses |
 /// | `FollowerFetched` | refuses | refuses | answers or refuses | refuses |
 /// | `FollowerFlushed` | ignores | ignores | notes, may advance | ignores |
+/// | `FollowerDisconnected` | ignores | ignores | notes, may advance | ignores |
 /// | `FetchCompleted` | ignores | appends, truncates or waits | ignores | ignores |
 /// | `IsrProposalCompleted` | ignores | ignores | settles, keeps or resends | ignores |
 /// | `Flushed` | notes | notes, fetches or reports | notes, may advance | ignores |
@@ -129,6 +130,11 @@ impl Replica {
             Event::LogStartFlushed(offset) => self.on_log_start_flushed(offset, step),
             Event::FollowerFetched { id, fetch } => self.on_follower_fetched(id, &fetch, step),
             Event::FollowerFlushed(fetch) => self.on_follower_flushed(&fetch, step),
+            Event::FollowerDisconnected(broker) => {
+                if let Role::Leader(leader) = &mut self.role {
+                    leader.on_follower_disconnected(broker, &mut self.partition, step);
+                }
+            }
             Event::FetchCompleted { fetch, answer } => {
                 if let Role::Follower(follower) = &mut self.role {
                     follower.on_fetch_answered(fetch, answer, &mut self.partition, step);

@@ -37,8 +37,8 @@ impl State {
 impl PartitionHandle {
     /// Whether the follower may append fetched `records` of this size now.
     pub(super) fn admit_records(&self, state: &mut State, records: &FetchedRecords, bytes: u64) -> bool {
-        // The last response of a follower that stays out must not make it near, or it would rejoin again and again.
-        if self.is_in_isr() || self.must_stay_out(&state.catch_up) {
+        if self.role.load().in_sync_replicas.contains(&self.context.node) {
+            state.catch_up.reset();
             return true;
         }
         let response = CatchUpResponse {
@@ -73,15 +73,10 @@ impl PartitionHandle {
         state.turn.is_some()
     }
 
-    /// Follows each step of the replica.
-    pub(super) fn update_catch_up(&self, state: &mut State) {
+    pub(super) fn release_permits(&self, state: &mut State) {
         if state.closed {
-            return state.end_catch_up();
-        }
-        if state.catch_up.has_begun() && self.is_in_isr() {
-            state.catch_up.on_joined();
-        }
-        if state.catch_up.has_permits() {
+            state.end_catch_up();
+        } else if state.catch_up.has_permits() {
             state.catch_up.release(self.now(), self.log().flushed_end_offset());
         }
     }

@@ -56,8 +56,7 @@ impl PartitionHandle {
                 }
             }
             let Some(effect) = queue.pop_front() else { break };
-            let is_closed =
-                || state.catch_up.wanted_bytes().is_some() || self.must_hold_fetch(&state.catch_up);
+            let is_closed = || state.catch_up.wanted_bytes().is_some() || self.must_hold_fetch();
             let effect = state.fetch_gate.pass(effect, is_closed);
             next = effect.and_then(|effect| self.carry_out(state, effect, io));
         }
@@ -310,10 +309,7 @@ impl PartitionHandle {
     pub(super) fn release_fetches(&self, state: &mut State) {
         // A follower that is held for another reason, or has no fetch, loses its place in the queue.
         let turn = state.turn.take();
-        if !state.fetch_gate.is_holding()
-            || self.must_hold_fetch(&state.catch_up)
-            || self.waits_for_turn(state, turn)
-        {
+        if !state.fetch_gate.is_holding() || self.must_hold_fetch() || self.waits_for_turn(state, turn) {
             return;
         }
         for effect in state.fetch_gate.release() {

@@ -24,6 +24,9 @@ pub trait FollowerFetches: Send + Sync + fmt::Debug {
 
     /// Cancels a fetch whose response is no longer needed.
     fn cancel(&self, partition: &PartitionHandle, id: FetchId);
+
+    /// Ends all streams, so that the leaders stop waiting for the followers outside the ISR. Pending fetches fail.
+    fn disconnect(&self);
 }
 
 /// Sends proposals of in-sync sets to the controller.

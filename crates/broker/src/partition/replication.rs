@@ -35,6 +35,16 @@ impl PartitionHandle {
         self.submit(Input::FollowerFlushed(*fetch));
     }
 
+    /// Stops waiting for a follower outside the ISR whose stream has ended.
+    pub(crate) fn on_follower_disconnected(&self, follower: BrokerId) {
+        if !self.role().in_sync_replicas.contains(&follower)
+            && let Ok(mut state) = self.enter()
+        {
+            self.run_event(&mut state, Event::FollowerDisconnected(follower));
+            self.leave(state);
+        }
+    }
+
     /// Whether this replica leads, and `follower` has fetched or reported a flush that recently.
     pub(crate) fn has_fetch_within(&self, follower: BrokerId, time: Duration) -> bool {
         let fetched = self.enter().ok().and_then(|state| state.replica.follower(follower)?.fetched());

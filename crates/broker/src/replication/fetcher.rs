@@ -180,6 +180,14 @@ struct Sessions {
     tasks: Option<JoinSet<()>>,
 }
 
+impl Sessions {
+    /// Their fetches fail, and are repeated on new streams.
+    fn end_all(&mut self) {
+        self.by_stream.clear();
+        std::mem::take(&mut self.closing).cancel();
+    }
+}
+
 impl ReplicaFetchers {
     /// Fetchers without sessions; the first fetch to a leader begins one. Their tasks run on the runtime that
     /// this is called in.
@@ -257,14 +265,12 @@ impl Shared {
         self.sessions.lock()
     }
 
-    /// After a change, all sessions end. Their fetches fail, and are repeated on the new streams.
     fn apply_stream_count(&self) {
         let count = self.context.peers.streams_per_leader().unwrap_or(self.context.config.streams_per_leader);
         let mut sessions = self.sessions();
         if std::mem::replace(&mut sessions.streams_per_leader, count) != count {
             tracing::info!(count, "num.replica.fetchers has changed; reopening the replication streams");
-            sessions.by_stream.clear();
-            std::mem::take(&mut sessions.closing).cancel();
+            sessions.end_all();
         }
     }
 
@@ -307,5 +313,9 @@ impl FollowerFetches for ReplicaFetchers {
         for session in sessions {
             session.cancel(key, id);
         }
+    }
+
+    fn disconnect(&self) {
+        self.shared.sessions().end_all();
     }
 }

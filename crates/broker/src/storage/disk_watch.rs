@@ -113,6 +113,8 @@ impl DiskWatch {
         match (was.demoted_for, is.demoted_for) {
             (None, Some(symptom)) => {
                 disk.count_demotion();
+                // Its followers outside the ISR stop fetching now, and producers may be waiting for them.
+                self.replicas.context.fetches.disconnect();
                 warn!(
                     %dir, %symptom, probation_ms,
                     "disk demoted: other replicas take over; it returns by itself once it has worked for the probation"

@@ -9,8 +9,6 @@
 
 use klamm_types::{Offset, Timestamp};
 
-use super::DiskHealth;
-
 const WINDOW_BYTES_MIN: u64 = 2 << 20;
 const WINDOW_BYTES_MAX: u64 = 32 << 20;
 /// The window is what the disk writes in a second, divided by this number.
@@ -70,19 +68,9 @@ impl<P> Default for CatchUp<P> {
 }
 
 impl<P> CatchUp<P> {
-    pub fn on_joined(&mut self) {
+    /// Called for a response to a follower in the ISR.
+    pub fn reset(&mut self) {
         self.stage = Stage::Unknown;
-    }
-
-    /// Whether the follower has got a response since it was last in the ISR.
-    pub fn has_begun(&self) -> bool {
-        self.stage != Stage::Unknown
-    }
-
-    /// Like [`DiskHealth::should_stay_out`]. But a follower that the leader may wait for joins first and then leaves, unless
-    /// its disk is hung. Producers would otherwise wait for the whole lag time.
-    pub fn should_stay_out(&self, health: DiskHealth, in_sync: usize, minimum: usize) -> bool {
-        health.should_stay_out(in_sync, minimum) && (health.is_hung() || self.stage != Stage::Near)
     }
 
     /// Returns whether the records may be appended. If not, they are fetched again in the follower's turn. `permit` is

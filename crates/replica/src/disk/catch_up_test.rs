@@ -1,5 +1,4 @@
 use super::*;
-use crate::DiskSymptom;
 
 const MIB: u64 = 1 << 20;
 
@@ -59,24 +58,10 @@ fn a_follower_that_producers_may_wait_for_never_queues() {
         assert!(follower.on_response(Timestamp(0), reaching, true, || ()));
         assert!(follower.on_response(Timestamp(1), response(110, 120, 500), false, || ()));
         assert_eq!(follower.wanted_bytes(), None);
-        follower.on_joined();
+        follower.reset();
         assert!(!follower.on_response(Timestamp(2), response(120, 500, 500), false, || ()));
         assert_eq!(follower.wanted_bytes(), Some(MIB));
     }
-}
-
-#[test]
-fn a_demotion_stops_a_follower_only_while_producers_do_not_wait_for_it() {
-    let demoted = |symptom| DiskHealth { symptom: Some(symptom), demoted_for: Some(symptom), is_dead: false };
-    let stays_out = |follower: &CatchUp<()>| {
-        [DiskSymptom::Slow, DiskSymptom::Hung].map(|symptom| follower.should_stay_out(demoted(symptom), 2, 2))
-    };
-    let mut follower = admitted();
-    assert_eq!(stays_out(&follower), [true, true]);
-    assert!(follower.on_response(Timestamp(1), response(0, 100, 100), true, || ()));
-    assert_eq!(stays_out(&follower), [false, true]);
-    follower.on_joined();
-    assert_eq!(stays_out(&follower), [true, true]);
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl FollowerProgress {
     pub(crate) fn record(&mut self, now: Timestamp, fetch: &FollowerFetch, leader_end_offset: Offset) {
         // A broker that shuts down still fetches after it has left the set. That says nothing about its next process.
         if self.fetched.is_some_and(|previous| previous.broker_epoch != fetch.broker_epoch) {
-            self.out_since = self.out_since.map(|_| now);
+            self.discount(now);
         }
         // Only flushed records count: a power cut can still take the others.
         let mut end_offset = fetch.flushed_offset;
@@ -87,6 +87,11 @@ impl FollowerProgress {
             at: now,
             target,
         });
+    }
+
+    /// A follower outside the in-sync set must catch up again before the high watermark waits for it.
+    pub(crate) fn discount(&mut self, now: Timestamp) {
+        self.out_since = self.out_since.map(|_| now);
     }
 
     /// Whether `fetch` acknowledges more than the recorded fetch of the same process. A late report does not.

@@ -420,8 +420,8 @@ fn a_follower_that_returns_far_behind_does_not_delay_commits() {
     }
 }
 
-#[test]
-fn a_follower_about_to_join_is_waited_for() {
+/// A leader whose one record is on all replicas but that of broker 4, which is about to join.
+fn waiting_for_broker_4() -> Solo {
     let mut solo = Solo::new(config(), LogPosition::empty());
     let mut of_four = registration(1, &[1, 2], 1, 1);
     of_four.replicas.push(BrokerId(4));
@@ -436,6 +436,23 @@ fn a_follower_about_to_join_is_waited_for() {
     solo.fetch(2, 1, 1);
     solo.fetch(3, 1, 1);
     assert_eq!(solo.high_watermark(), 0, "broker 4 held everything a moment ago");
+    solo
+}
+
+#[test]
+fn a_follower_that_disconnects_is_waited_for_only_if_it_may_be_in_sync() {
+    let mut solo = waiting_for_broker_4();
+    solo.now += 1;
+    assert_eq!(solo.step(Event::FollowerDisconnected(BrokerId(4)))[0], advances(1));
+    solo.append(2, 1);
+    solo.flush();
+    solo.fetch(2, 2, 1);
+    assert_eq!(solo.step(Event::FollowerDisconnected(BrokerId(3))), [], "broker 3 is proposed");
+}
+
+#[test]
+fn a_follower_about_to_join_is_waited_for() {
+    let mut solo = waiting_for_broker_4();
     assert_eq!(solo.replica.next_wakeup(Timestamp(0)), Some(Timestamp(11_001)));
     solo.now += 10_001;
     assert_eq!(solo.step(Event::Tick)[0], advances(1), "broker 4 has had its chance");

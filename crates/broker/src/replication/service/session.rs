@@ -174,8 +174,12 @@ impl FollowerSession {
         };
         tokio::select! {
             biased;
-            () = shutdown.cancelled() => {}
+            () = shutdown.cancelled() => return,
             () = served => {}
+        }
+        for followed in self.followed.values() {
+            followed.partition.on_follower_disconnected(self.follower);
+            tokio::task::coop::consume_budget().await;
         }
     }
 

@@ -103,6 +103,8 @@ impl FollowerFetches for Fetches {
     fn cancel(&self, _: &PartitionHandle, _: FetchId) {
         // The partition ignores a late response.
     }
+
+    fn disconnect(&self) {}
 }
 
 #[derive(Debug)]
