@@ -81,9 +81,10 @@ impl PartitionHandle {
         }
     }
 
-    /// Below the minimum ISR, producers need this replica now.
+    /// In the ISR, or while that is below its minimum, producers need this replica now.
     fn takes_turns(&self) -> bool {
         let role = self.role.load();
-        role.in_sync_replicas.len() >= role.min_in_sync_replicas
+        !role.in_sync_replicas.contains(&self.context.node)
+            && role.in_sync_replicas.len() >= role.min_in_sync_replicas
     }
 }
