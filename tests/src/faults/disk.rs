@@ -76,6 +76,10 @@ impl Disk {
     /// Unmounts the disk and mounts it again, after its power was cut and all processes that used it have ended.
     pub fn mount_again(&self) -> Result<(), HarnessError> {
         run(administration("umount").arg(&self.at))?;
+        // Another test's mount namespace may have a copy of the mount, which keeps the failed file system alive.
+        // Removing the directory detaches all copies.
+        let renewed = fs::remove_dir(&self.at).and_then(|()| fs::create_dir(&self.at));
+        renewed.map_err(HarnessError::io("renew a directory to mount on"))?;
         self.mount()
     }
 
@@ -161,7 +165,7 @@ pub(super) fn run(command: &mut Command) -> Result<(), HarnessError> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
+    use std::io::{Read, Write};
 
     use super::*;
     use crate::skip;
@@ -193,6 +197,23 @@ mod tests {
         for lost in ["new", "renamed", "in place"] {
             assert!(!file(lost).exists(), "{lost}");
         }
+    }
+
+    #[test]
+    fn a_disk_works_again_although_another_mount_namespace_has_a_copy_of_its_mount() {
+        let test = "a_disk_works_again_although_another_mount_namespace_has_a_copy_of_its_mount";
+        let Some(()) = skip::unless(test, available()) else { return };
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Disk::make(dir.path().join("image"), dir.path().join("disk")).unwrap();
+        let mut unshare = administration("unshare");
+        unshare.args(["--mount", "sh", "-c", "echo; read -r _"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut namespace = unshare.spawn().unwrap();
+        namespace.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+
+        cut([&disk], []).unwrap();
+        disk.mount_again().unwrap();
+        fs::write(disk.at().join("file"), "after the cut").unwrap();
+        namespace.wait().unwrap();
     }
 
     #[test]
