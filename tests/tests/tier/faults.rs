@@ -96,7 +96,10 @@ async fn inject(cluster: &mut Cluster, store: &TestStore, fault: Fault, victim: 
     };
     let absence = Duration::from_millis(if outage == Outage::Pause { 1_500 } else { 0 });
     outage.during(cluster, victim, async { sleep(absence).await }).await.unwrap();
-    // Replicas return without the store.
+    // An empty replica must see the store before it rejoins the ISR. The others return without it.
+    if outage == Outage::Wipe {
+        heal(store);
+    }
     for name in TOPICS {
         setup::until_in_sync(&cluster.admin(), name).await;
     }
