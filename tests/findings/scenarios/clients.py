@@ -198,7 +198,7 @@ def open_transactions_are_committed_or_aborted(cluster: Cluster) -> None:
     open_transaction("it's gone")
     cluster.write("orders")
     cluster.expect("transaction-open", "orders", saying="slow").follow({"commit": slow.commit_transaction}, when="at work")
-    assert "[y/N]" in cluster.expect("transaction-open", "orders", saying="s gone").follow(when="hangs")
+    assert "is fenced" in cluster.expect("transaction-open", "orders", saying="s gone").follow(when="hangs")
     wait_for("the committed records", lambda: len(cluster.read("orders", "--committed")) == 21)
 
 

@@ -132,7 +132,8 @@ def a_batch_that_is_damaged_at_the_source_is_passed(cluster: Cluster) -> None:
     erased = source.write("orders")[0]
     mirror.await_copy("orders")
     mirror.kill()
-    source.klamm("topic produce orders -k damaged -v to-be-damaged")
+    # The broker would serve a batch of up to 8 KiB from memory, without the damage.
+    source.klamm(f"topic produce orders -k damaged -v to-be-damaged{'x' * 9000}")
     source.write("orders")
     with (source.nodes[1].data / f"orders-0/{0:020}.log").open("r+b") as segment:
         segment.seek(segment.read().index(b"to-be-damaged"))

@@ -139,11 +139,12 @@ def a_follower_fills_the_gap_of_its_leader(cluster: Cluster) -> None:
     controller, leader, follower = cluster.nodes.values()
     cluster.klamm("topic alter orders -c remote.storage.enable=true -c local.retention.ms=1")
     write_remote(cluster)
+    # In the old metadata, only the leader is eligible. Otherwise the order of the restarts would decide who leads.
+    follower.stop()
     controller.pause()
     shutil.copytree(controller.data / "metadata", controller.home / "old")
     controller.resume()
     # Without the store, the follower keeps its local records.
-    follower.stop()
     follower.configure({"klamm.remote.url": None})
     follower.start()
     cluster.expect("broker-lacks-store")
