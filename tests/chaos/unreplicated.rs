@@ -21,7 +21,9 @@ pub(crate) struct Unreplicated {
 
 impl Unreplicated {
     pub(crate) async fn start(server: &Server) -> Self {
-        let topic = NewTopic { partitions: Some(3), ..NewTopic::named("unreplicated") };
+        // The writers' timestamps are years old.
+        let configs = vec![("retention.ms".to_owned(), "-1".to_owned())];
+        let topic = NewTopic { partitions: Some(3), configs, ..NewTopic::named("unreplicated") };
         let partitions = setup::create_topic(&server.admin(), topic).await;
         let options = ProducerOptions { acks: Acks::Leader, ..ProducerOptions::default() };
         let writers = Writers::start(&server.client(), &options, &partitions, Duration::from_millis(5));
