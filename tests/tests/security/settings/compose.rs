@@ -118,7 +118,8 @@ fn services(root: &Path, example: &str, first_port: u16) -> Value {
             "KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs",
         }});
         if id >= first_broker {
-            make_broker(&mut service, first_port + (id - first_broker) * 10_000, id <= count);
+            // Apache's 39092 and 49092 are ephemeral ports, which any outgoing connection may have taken.
+            make_broker(&mut service, first_port + (id - first_broker) * 100, id <= count);
             add_stores(&mut service, root, example);
         }
         services[format!("node-{id}")] = service;
