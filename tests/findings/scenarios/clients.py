@@ -230,7 +230,9 @@ def a_transaction_that_its_coordinator_has_lost_is_aborted(cluster: Cluster) -> 
 def a_client_that_takes_a_whole_broker_gets_a_quota(cluster: Cluster) -> None:
     cluster.start(1, {"klamm.worker.threads": 1})
     cluster.create("orders")
-    load = cluster.spawn("perf produce --topic load --create 1 --record-size 1 --connections 32 --duration 400")
+    # More connections than the broker serves at once form a queue. Their small requests do not fill the disk.
+    requests = "--record-size 1 --batch-size 100 --in-flight 64 --acks 1 --connections 256"
+    load = cluster.spawn(f"perf produce --topic load --create 1 {requests} --duration 400")
     finding = cluster.expect("overloaded", saying="klamm quota set")
     cluster.write("orders")
     finding.follow(when="takes too much")

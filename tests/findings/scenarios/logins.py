@@ -95,7 +95,8 @@ def a_broker_gets_its_login_for_the_schemas(cluster: Cluster) -> None:
     start_with_listener(cluster, "SASL_PLAINTEXT", settings)
     cluster.spawn("registry")
     registry = "--schema-registry http://127.0.0.1:8081"
-    cluster.klamm(f"schema register cents-value - --type avro {registry}", stdin='"int"')
+    register = f"schema register cents-value - --type avro {registry}"
+    wait_for("the registry", lambda: cluster.klamm(register, stdin='"int"'))
     cluster.klamm("topic create cents -c confluent.value.schema.validation=true")
     producer = cluster.spawn(f"topic produce cents --schema --value 42 --timeout 120 {registry}")
     acts = {"needs credentials": lambda: login.write_text(right), "Restart": cluster.nodes[1].restart}
