@@ -33,6 +33,8 @@ class Driver:
         settings = {
             "bootstrap.servers": self.bootstrap, "enable.idempotence": True, "compression.type": codec,
             "reconnect.backoff.max.ms": 500, "log_level": 2,
+            # A restarted broker of Kafka 2.8 says that no topic exists, until its controller has sent it the metadata.
+            "topic.metadata.propagation.max.ms": 900_000,
         }
         if transactional:
             settings.update({"transactional.id": name, "transaction.timeout.ms": 900_000})
