@@ -55,7 +55,7 @@ fn partitions() -> impl Iterator<Item = TopicPartition> {
     (0..).take(PARTITIONS).map(move |partition| TopicPartition::new(topic.clone(), PartitionId(partition)))
 }
 
-/// The figures of `docs/reference/measurements.md`.
+/// Prints the failover times that clients see.
 #[ignore = "takes half an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_nothing_to_silent_nodes() {
@@ -117,7 +117,7 @@ async fn run_on_klamm(tools: &Tools, plan: Plan) {
         .await;
 }
 
-/// The figures of `docs/reference/measurements.md`.
+/// Prints the failover times that clients see.
 #[ignore = "takes half an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_nothing_in_four_hundred_faults() {

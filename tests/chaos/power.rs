@@ -85,7 +85,7 @@ fn outages_are_counted_by_name() {
     assert!(read("all=2,none=1").unwrap_err().contains("none=1"));
 }
 
-/// The figures of `docs/reference/measurements.md`.
+/// Prints the time until clients write again.
 #[ignore = "takes ten minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_nothing_in_fifty_power_cuts() {

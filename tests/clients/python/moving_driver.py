@@ -22,7 +22,8 @@ KEYS = 10
 class Driver:
     """Has a method for each command."""
 
-    def __init__(self) -> None:
+    def __init__(self, kafka_bootstrap: str) -> None:
+        self.kafka_bootstrap = kafka_bootstrap
         self.bootstrap = ""
         self.producers: dict[str, Producer] = {}
 
@@ -33,9 +34,10 @@ class Driver:
         settings = {
             "bootstrap.servers": self.bootstrap, "enable.idempotence": True, "compression.type": codec,
             "reconnect.backoff.max.ms": 500, "log_level": 2,
-            # A restarted broker of Kafka 2.8 says that no topic exists, until its controller has sent it the metadata.
-            "topic.metadata.propagation.max.ms": 900_000,
         }
+        if self.bootstrap == self.kafka_bootstrap:
+            # A restarted broker of Kafka 2.8 says that no topic exists, until its controller has sent it the metadata.
+            settings["topic.metadata.propagation.max.ms"] = 900_000
         if transactional:
             settings.update({"transactional.id": name, "transaction.timeout.ms": 900_000})
         self.producers[name] = Producer(settings)
@@ -115,7 +117,7 @@ def report(message: Message) -> None:
 
 
 if __name__ == "__main__":
-    driver = Driver()
+    driver = Driver(sys.argv[1])
     for line in sys.stdin:
         command, *arguments = line.split()
         getattr(driver, command)(*arguments)

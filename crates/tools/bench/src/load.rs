@@ -65,6 +65,13 @@ impl Tool {
     }
 }
 
+pub(crate) fn kafka_version() -> anyhow::Result<String> {
+    let version = |file: std::fs::DirEntry| {
+        Some(file.file_name().to_str()?.strip_prefix("kafka-clients-")?.strip_suffix(".jar")?.to_owned())
+    };
+    kafka_jars()?.directory().read_dir()?.flatten().find_map(version).context("no jar of Kafka's clients")
+}
+
 fn kafka_jars() -> anyhow::Result<Jars> {
     Ok(Jars::of_pom("interop", &tools::workspace().join("tests/interop/java/pom.xml"))?)
 }

@@ -92,6 +92,13 @@ pub(crate) fn meminfo_kib(name: &str) -> anyhow::Result<u64> {
     kib.with_context(|| format!("/proc/meminfo has no {name}"))
 }
 
+pub(crate) fn processor_name() -> anyhow::Result<String> {
+    let text = fs::read_to_string("/proc/cpuinfo").context("/proc/cpuinfo")?;
+    let name = text.lines().find_map(|line| Some(line.strip_prefix("model name")?.split_once(':')?.1));
+    // The kernel names no model on ARM.
+    Ok(name.map_or(std::env::consts::ARCH, str::trim).to_owned())
+}
+
 /// The memory of all TCP sockets, in all network namespaces.
 pub(crate) fn tcp_buffer_bytes() -> anyhow::Result<f64> {
     let text = fs::read_to_string("/proc/net/sockstat").context("/proc/net/sockstat")?;

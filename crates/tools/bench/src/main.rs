@@ -12,12 +12,12 @@
 mod ballast;
 mod bare;
 mod bed;
-mod chart;
 mod chosen;
 mod disk;
 mod light;
 mod load;
 mod machine;
+mod publish;
 mod ratio;
 mod report;
 mod rows;
@@ -41,8 +41,8 @@ struct Arguments {
 enum Verb {
     /// Lists the rows
     List,
-    /// Prints the chart of the manual as SVG, from the newest samples
-    Chart,
+    /// Measures the figures of the README and the manual, and writes their tables. It resumes after an interruption
+    Publish,
     /// Runs the light client of the row `ordinary` against a cluster, and prints one line
     Light(light::Options),
     /// A part of the bare work
@@ -130,7 +130,7 @@ fn main() -> ExitCode {
         }
         Some(Verb::Light(options)) => light::print(&options),
         Some(Verb::Bare(part)) => part.run(),
-        Some(Verb::Chart) => chart::print(&klamm_tests::tools::workspace().join(&arguments.options.samples)),
+        Some(Verb::Publish) => publish::run(),
         Some(Verb::Device(options)) => disk::device::serve(options),
         None => rows::run(&arguments.options),
     };

@@ -51,6 +51,7 @@ struct SampleLine<'a> {
     what: &'a str,
     tool: &'a str,
     contender: &'a str,
+    is_kafka_warm: bool,
     pass: usize,
     #[serde(flatten)]
     sample: &'a Sample,
@@ -62,6 +63,7 @@ struct FigureLine<'a> {
     row: &'a str,
     what: &'a str,
     contender: &'a str,
+    is_kafka_warm: bool,
     values: &'a [f64],
 }
 
@@ -104,6 +106,7 @@ impl Report {
                     what,
                     tool,
                     contender: &line.contender,
+                    is_kafka_warm: self.is_kafka_warm,
                     pass,
                     sample,
                 };
@@ -148,7 +151,14 @@ impl Report {
     ) -> anyhow::Result<()> {
         let mut text = format!("| {row} | {what} |");
         for (contender, values) in values {
-            let line = FigureLine { disk: &self.disk, row, what, contender, values };
+            let line = FigureLine {
+                disk: &self.disk,
+                row,
+                what,
+                contender,
+                is_kafka_warm: self.is_kafka_warm,
+                values,
+            };
             writeln!(self.samples, "{}", serde_json::to_string(&line)?)?;
             text += &format!(" {contender} {} |", number(median(values)));
         }

@@ -125,8 +125,7 @@ impl Work {
     }
 }
 
-/// A row is here because the manual publishes its figure, or because work on its speed is planned. Neighbours with the
-/// same number of nodes, TLS and store share their clusters.
+/// Neighbours with the same number of nodes, TLS and store share their clusters.
 const ROWS: &[Row] = &[
     replicated(
         capped::BURSTS,

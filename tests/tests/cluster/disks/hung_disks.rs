@@ -251,7 +251,7 @@ async fn a_handover_does_not_wait_for_a_successor_whose_disk_hangs() {
     assert!(!log.contains("leadership moves before"), "the handover has timed out: {log}");
 }
 
-/// Prints the figures of `docs/reference/measurements.md`.
+/// Prints how long producers stall.
 async fn measure_stalls(test: &str, fault: Fault) {
     for (before, is_active) in [("", false), ("", true), ("data,", false)] {
         let Some(disks) = Disks::new(test) else { return };

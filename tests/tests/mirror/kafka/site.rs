@@ -109,7 +109,7 @@ impl Site {
         let source = Side::new(kafka.client(), &kafka.bootstrap());
         listeners.admit_the_copier(&source.admin).await;
         let mut python = programs.python.command();
-        python.arg(workspace().join("tests/clients/python/moving_driver.py"));
+        python.arg(workspace().join("tests/clients/python/moving_driver.py")).arg(&source.bootstrap);
         Self {
             release,
             drivers: [Driver::start("java", programs.java.command()), Driver::start("librdkafka", python)],

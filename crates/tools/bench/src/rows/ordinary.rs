@@ -1,7 +1,5 @@
 //! An ordinary day: many producers with default settings write keyed records to many partitions, far below the peak.
 
-mod ladder;
-
 use std::time::Duration;
 
 use anyhow::Context;
@@ -22,7 +20,6 @@ use crate::usage::Usage;
 pub(super) const ROW: &str = "ordinary";
 /// The report compares the first with the last.
 const ENTRIES: [Entry; 6] = [KLAMM, KLAMM_CACHED, KLAMM_1_MS, KLAMM_3_MS, floor::JOURNAL, KAFKA];
-const P99_MS_MAX: f64 = 50.0;
 /// The smallest segments that Kafka allows, and the records that nearly fill one.
 const RETENTION: [(&str, &str); 2] = [("segment.bytes", "1048576"), ("retention.bytes", "1048576")];
 const SEGMENT_RECORDS: u64 = 1000;
@@ -48,10 +45,10 @@ pub(crate) struct OrdinaryOptions {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "calm,narrow,wide,crowd,tls,retention,backlog,ladder"
+        default_value = "calm,narrow,wide,crowd,tls,retention,backlog"
     )]
     variations: Vec<Variation>,
-    /// Records per second, of all producers together. The ladder begins with the last
+    /// Records per second, of all producers together
     #[arg(long, value_delimiter = ',', default_value = "1000,4000", value_parser = value_parser!(u32).range(1..))]
     rates: Vec<u32>,
     /// How fast the backlog is read at most
@@ -75,8 +72,6 @@ enum Variation {
     Retention,
     /// A third consumer reads old records meanwhile
     Backlog,
-    /// The highest rate with a p99 under 50 ms
-    Ladder,
 }
 
 impl OrdinaryOptions {
@@ -104,7 +99,7 @@ impl Variation {
     }
 
     fn has_floor(self) -> bool {
-        matches!(self, Self::Calm | Self::Narrow | Self::Wide | Self::Crowd | Self::Ladder)
+        matches!(self, Self::Calm | Self::Narrow | Self::Wide | Self::Crowd)
     }
 
     /// The numbers of records in the batches that a partition has before the load.
@@ -184,8 +179,7 @@ async fn table(run: &mut Run<'_>, case: &Case) -> anyhow::Result<()> {
     let options = run.options;
     let mut entries = run.entries(&ENTRIES);
     entries.retain(|entry| case.includes(entry));
-    let is_ladder = case.variation == Variation::Ladder;
-    let turns = if is_ladder { 1 } else { options.passes.min(3) };
+    let turns = options.passes.min(3);
     let found: Vec<Vec<Vec<Pass>>> = run
         .take_passes(&entries, 1..=turns, async |run, entry| Box::pin(turn(run, case, entry)).await)
         .await?;
@@ -193,10 +187,6 @@ async fn table(run: &mut Run<'_>, case: &Case) -> anyhow::Result<()> {
         entries.iter().zip(found).map(|(entry, turns)| (entry.name, turns.concat())).collect();
     let mut of_kafka = found.iter().filter(|(name, _)| *name == KAFKA.name).flat_map(|(_, passes)| passes);
     run.report.is_kafka_warm = options.warm_up > 0 && of_kafka.all(|pass| pass.is_warm);
-    if is_ladder {
-        let what = format!("{}: the most records/s with a p99 under {P99_MS_MAX} ms", case.what);
-        return run.report.rate(ROW, &what, &values(&found, |pass| Some(f64::from(pass.rate))));
-    }
     for &rate in &options.ordinary.rates {
         for (name, figure) in FIGURES {
             let values = values(&found, |pass| (pass.rate == rate).then(|| figure(pass)));
@@ -260,17 +250,16 @@ impl Turn<'_> {
         })
     }
 
-    /// A pass for each rate, or the best pass of the ladder.
+    /// A pass for each rate.
     fn passes(&self, run: &mut Run<'_>) -> anyhow::Result<Vec<Pass>> {
         let options = run.options;
-        let rates = &options.ordinary.rates;
         if self.entry.system == System::Kafka && !run.has_kafka_had_ordinary_load {
             self.warm_kafka(run)?;
             run.has_kafka_had_ordinary_load = true;
         }
         // Each variation and each client runs some code that has not been compiled yet.
         let end = Instant::now() + Duration::from_secs(options.warm_up) / 10;
-        let mut warm_pass = |rate: u32| -> anyhow::Result<Pass> {
+        let warm_pass = |rate: u32| -> anyhow::Result<Pass> {
             loop {
                 let pass = self.pass(run, rate)?;
                 if pass.is_warm || Instant::now() >= end {
@@ -278,17 +267,7 @@ impl Turn<'_> {
                 }
             }
         };
-        if self.case.variation != Variation::Ladder {
-            return rates.iter().copied().map(warm_pass).collect();
-        }
-        let mut passes: Vec<Pass> = Vec::new();
-        let highest = ladder::highest(*rates.last().context("no rate")?, |rate| {
-            let pass = warm_pass(rate)?;
-            passes.push(pass);
-            Ok(pass.latency.p99_ms < P99_MS_MAX)
-        })?;
-        passes.retain(|pass| pass.rate == highest);
-        Ok(passes)
+        options.ordinary.rates.iter().copied().map(warm_pass).collect()
     }
 
     fn warm_kafka(&self, run: &mut Run<'_>) -> anyhow::Result<()> {

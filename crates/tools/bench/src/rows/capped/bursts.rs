@@ -16,7 +16,7 @@ const BASELINE_CACHED: Entry =
     Entry { name: "baseline, write.caching=true", system: System::Baseline, ..KLAMM_CACHED };
 const ENTRIES: [Entry; 4] = [KLAMM, KLAMM_CACHED, BASELINE_CACHED, KAFKA];
 const PARTITIONS: i32 = 6;
-const BURSTS: u64 = 20;
+const BURSTS: u64 = 10;
 const BURST_TIME: Duration = Duration::from_secs(2);
 /// The multiples of the cap, in an order that gives a short run both extremes.
 const MULTIPLES: [f64; 9] = [10.0, 2.0, 6.0, 4.0, 8.0, 3.0, 9.0, 5.0, 7.0];

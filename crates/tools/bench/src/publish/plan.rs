@@ -1,0 +1,155 @@
+//! What is published: the runs of the benchmark, and the tables that show their figures.
+
+use super::table::{Heading, Table};
+
+const README: &str = "README.md";
+const PERFORMANCE: &str = "docs/concepts/performance.md";
+
+/// The arguments of each run. Kafka is warmed for each, so a run has all the rows that can share their clusters.
+pub(super) const RUNS: &[&[&str]] = &[
+    &[
+        "--rows=replicated-large,replicated-small",
+        "--tools=librdkafka",
+        "--slow-disks",
+        "--without=flushed",
+        "--passes=3",
+        "--first-pass=kafka",
+        "--no-fill",
+    ],
+    &[
+        "--rows=replicated-widest,replicated-zstd,replicated-partitions",
+        // Only Java puts many partitions into one request, which Kafka needs with 600. `klamm perf` runs the zstd load.
+        "--tools=perf,java",
+        "--skip=leader; klamm perf,acks=all; Kafka",
+        "--without=flushed",
+        "--passes=3",
+        "--first-pass=kafka",
+        "--no-fill",
+    ],
+    &["--rows=ordinary", "--variations=calm", "--tools=perf", "--slow-disks", "--passes=3", "--no-fill"],
+    // With 1,000 partitions, Kafka runs out of CPU before it reaches the cap.
+    &["--rows=capped", "--skip=1000 partitions", "--passes=2", "--first-pass=none", "--no-fill"],
+];
+
+const DURABLE: Heading = ("Klamm durable", &["[Klamm]"]);
+const CACHED: Heading = ("Klamm cached", &["[Klamm, write.caching=true]"]);
+const ON_1_MS: Heading = ("Klamm durable, 1 ms fsync", &["[Klamm, 1 ms disks]"]);
+const ON_3_MS: Heading = ("Klamm durable, 3 ms fsync", &["[Klamm, 3 ms disks]"]);
+const KAFKA: Heading = ("Kafka cached", &["[Kafka]"]);
+const BARE: Heading = ("bare, durable", &["[bare]"]);
+const BARE_JOURNAL: Heading = ("bare, durable", &["[bare, syncs a journal]"]);
+const DEFAULTS: &[Heading] = &[("Klamm", &["[Klamm]"]), ("Kafka", &["[Kafka]"])];
+
+pub(super) const TABLES: &[Table] = &[
+    Table {
+        name: "summary",
+        page: README,
+        title: "three nodes, three replicas",
+        keys: &[],
+        rows: &[
+            ("MiB/s to one partition, batches of 16 KiB", &["replicated-small"]),
+            ("MiB/s to 600 partitions, batches of 16 KiB", &["replicated-widest"]),
+            ("MiB/s to 12 partitions, zstd, `acks=1`", &["replicated-zstd"]),
+            ("new leaders after `kill -9`, 1,000 partitions, ms", &["kill -9", " 1000 partitions"]),
+            ("memory of all nodes, 10,000 partitions, MiB", &["MiB resident, 10000 idle"]),
+        ],
+        columns: DEFAULTS,
+        is_chart: false,
+    },
+    Table {
+        name: "latency",
+        page: PERFORMANCE,
+        title: "",
+        // At the row's other rate, Kafka runs out of CPU.
+        keys: &["ordinary", "1000 records/s"],
+        rows: &[KAFKA, CACHED, DURABLE, ON_1_MS, ON_3_MS, BARE_JOURNAL],
+        columns: &[("p50, ms", &["p50"]), ("p99, ms", &["p99"]), ("cores", &["cores of the nodes"])],
+        is_chart: false,
+    },
+    Table {
+        name: "performance",
+        page: PERFORMANCE,
+        title: "The throughput of librdkafka with large and with small batches",
+        keys: &[],
+        rows: &[
+            ("batches of 1 MB, MiB/s", &["replicated-large"]),
+            ("batches of 16 KiB, MiB/s", &["replicated-small"]),
+        ],
+        columns: &[KAFKA, CACHED, DURABLE, ON_1_MS, ON_3_MS],
+        is_chart: true,
+    },
+    Table {
+        name: "throughput",
+        page: PERFORMANCE,
+        title: "MiB/s",
+        keys: &[],
+        rows: &[
+            ("Java, 600 partitions, batches of 16 KiB", &["replicated-widest"]),
+            ("`klamm perf`, 12 partitions, zstd, `acks=1`", &["replicated-zstd"]),
+        ],
+        columns: &[KAFKA, CACHED, DURABLE, BARE_JOURNAL],
+        is_chart: false,
+    },
+    Table {
+        name: "partitions",
+        page: PERFORMANCE,
+        title: "",
+        keys: &["replicated-partitions"],
+        rows: &[
+            ("1,000 partitions: failover, ms", &["kill -9", " 1000 partitions"]),
+            ("memory, MiB", &["MiB resident, 1000 idle"]),
+            ("10,000 partitions: failover, ms", &["kill -9", "10000 partitions"]),
+            ("memory, MiB", &["MiB resident, 10000 idle"]),
+        ],
+        columns: DEFAULTS,
+        is_chart: false,
+    },
+    Table {
+        name: "sustained",
+        page: PERFORMANCE,
+        title: "",
+        keys: &["capped-sustained"],
+        rows: &[
+            ("12 partitions, 16 KiB", &["12 partitions", "16 KiB"]),
+            ("12 partitions, 100 KB", &["12 partitions", "100 KB"]),
+            ("12 partitions, 1 MB", &["12 partitions", "1 MB"]),
+            ("100 partitions, 16 KiB", &["100 partitions", "16 KiB"]),
+            ("100 partitions, 100 KB", &["100 partitions", "100 KB"]),
+            ("100 partitions, 1 MB", &["100 partitions", "1 MB"]),
+        ],
+        columns: &[
+            ("share of the cap: Klamm", &["sustained [Klamm]"]),
+            ("Kafka", &["sustained [Kafka]"]),
+            ("bare", &["sustained [bare]"]),
+            ("bytes per byte: Klamm", &["per byte [Klamm]"]),
+            ("Kafka", &["per byte [Kafka]"]),
+            ("IOPS: Klamm", &["IOPS [Klamm]"]),
+            ("Kafka", &["IOPS [Kafka]"]),
+        ],
+        is_chart: false,
+    },
+    Table {
+        name: "bursts",
+        page: PERFORMANCE,
+        title: "",
+        keys: &["capped"],
+        rows: &[
+            ("0.7 of the cap: p50, ms", &["capped-latency", "p50"]),
+            ("p99, ms", &["capped-latency", "p99"]),
+            ("bursts: accepted MiB/s", &["bursts of", "accepted"]),
+            ("p50, ms", &["bursts of", "p50"]),
+            ("p99, ms", &["bursts of", "p99"]),
+            ("leader changes", &["bursts of", "leader changes"]),
+            ("controller elections", &["bursts of", "elections"]),
+            ("records lost", &["bursts of", "lost"]),
+            ("backfill: accepted MiB/s", &["backfill", "accepted"]),
+            ("p50, ms", &["backfill", "p50"]),
+            ("p99, ms", &["backfill", "p99"]),
+            ("leader changes", &["backfill", "leader changes"]),
+            ("controller elections", &["backfill", "elections"]),
+            ("records lost", &["backfill", "lost"]),
+        ],
+        columns: &[KAFKA, CACHED, DURABLE, BARE],
+        is_chart: false,
+    },
+];
