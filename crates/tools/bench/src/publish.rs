@@ -29,7 +29,9 @@ pub(crate) fn run() -> anyhow::Result<()> {
     }
     let caption = caption(&program)?;
     for table in TABLES {
-        let cells = table.cells(&samples).with_context(|| format!("table {}", table.name))?;
+        let cells = table.cells(&samples).with_context(|| {
+            format!("table {} (to repeat a run, delete its file in {SAMPLES_DIRECTORY})", table.name)
+        })?;
         let path = root.join(table.page);
         let body = if table.is_chart {
             let file = format!("{}.svg", table.name);

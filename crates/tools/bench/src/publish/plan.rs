@@ -5,7 +5,7 @@ use super::table::{Heading, Table};
 const README: &str = "README.md";
 const PERFORMANCE: &str = "docs/concepts/performance.md";
 
-/// The arguments of each run. Kafka is warmed for each, so a run has all the rows that can share their clusters.
+/// The arguments of each run. Each starts its own clusters, and warms Kafka.
 pub(super) const RUNS: &[&[&str]] = &[
     &[
         "--rows=replicated-large,replicated-small",
@@ -18,7 +18,7 @@ pub(super) const RUNS: &[&[&str]] = &[
     ],
     &[
         "--rows=replicated-widest,replicated-zstd,replicated-partitions",
-        // Only Java puts many partitions into one request, which Kafka needs with 600. `klamm perf` runs the zstd load.
+        // Java writes to the 600 partitions, where `klamm perf` understates Kafka. `klamm perf` runs the zstd load.
         "--tools=perf,java",
         "--skip=leader; klamm perf,acks=all; Kafka",
         "--without=flushed",
