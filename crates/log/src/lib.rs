@@ -53,12 +53,12 @@ pub use damage::{
 };
 pub use disk::file_cache::FileCache;
 pub use disk::log_dir::{
-    CLEANED_FILE, FINGERPRINT_FILE, FailureListener, LOG_START_FILE, LogDir, RECOVERY_POINT_FILE,
+    BURST_BYTES_MIN, CLEANED_FILE, FINGERPRINT_FILE, FailureListener, LOG_START_FILE, LogDir,
+    RECOVERY_POINT_FILE,
 };
 pub use disk::names::{FileKind, segment_file_name};
 pub use disk::{checkpoint, fs};
 pub use error::{AppendError, DirOffline, LogError, ProducerError, ReadError, StorageError};
-pub use flush::backlog::BURST_BYTES_MIN;
 pub use flush::flusher::{FlushQueue, Flusher};
 pub use flush::group_flush::{GroupFlush, LeftOver};
 pub use flush::journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay, OldFrames};

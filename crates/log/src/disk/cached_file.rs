@@ -212,7 +212,7 @@ impl CachedFile {
         let bytes = state.appended.start - start;
         drop(state);
         let dir = self.dir.log_dir();
-        let (synced, took) = dir.throughput.measure(bytes, || match len {
+        let (synced, took) = dir.throughput.measure(bytes, dir.has_burst(), || match len {
             Some(len) => handle.sync_prefix(len),
             None => sync(handle.as_ref()),
         });

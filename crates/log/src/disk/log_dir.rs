@@ -20,6 +20,10 @@ use crate::disk::sync_step::SyncStep;
 use crate::disk::throughput::Throughput;
 use crate::error::{Describe as _, DirOffline, LogError, StorageError};
 
+/// A smaller backlog in a directory may be only what producers with `acks=all` have in flight. If the disk is slow for its
+/// latency, they need all threads.
+pub const BURST_BYTES_MIN: u64 = 64 << 20;
+
 /// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may
 /// hold a log's locks, so the listener must not call into a log.
 #[derive(Clone)]
@@ -119,6 +123,10 @@ impl LogDir {
     /// The sum of what [`Log::backlog_bytes`](crate::Log::backlog_bytes) has last returned for each log.
     pub fn backlog_bytes(&self) -> u64 {
         self.awaited_backlog.load(Ordering::Relaxed) + self.acknowledged_backlog.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_burst(&self) -> bool {
+        self.backlog_bytes() > BURST_BYTES_MIN
     }
 
     /// The bytes that were fsynced since the previous call.

@@ -71,10 +71,11 @@ impl Throughput {
     }
 
     /// Runs an fsync of this many bytes, and also returns its duration.
-    pub(crate) fn measure<T>(&self, bytes: u64, sync: impl FnOnce() -> T) -> (T, Duration) {
+    pub(crate) fn measure<T>(&self, bytes: u64, has_burst: bool, sync: impl FnOnce() -> T) -> (T, Duration) {
         let mut state = self.state.lock();
         let begun = state.advance();
         state.syncs_in_progress += 1;
+        state.period.has_burst |= has_burst;
         drop(state);
         let result = sync();
         self.synced_bytes.fetch_add(bytes, Ordering::Relaxed);

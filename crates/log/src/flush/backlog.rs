@@ -7,13 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use klamm_types::Offset;
 
-use crate::disk::log_dir::LogDir;
+use crate::disk::log_dir::{BURST_BYTES_MIN, LogDir};
 use crate::disk::sync_step::SyncStep;
 use crate::segment::Segment;
 
-/// A smaller backlog in a directory may be only what producers with `acks=all` have in flight. If the disk is slow for its
-/// latency, they need all threads.
-pub const BURST_BYTES_MIN: u64 = 64 << 20;
 /// The backlog with which producers that wait may [pass](passes_burst) a burst on all threads: a client's default buffer.
 const PASSING_BYTES_MAX: u64 = 32 << 20;
 
@@ -66,7 +63,7 @@ pub(super) fn is_bulk<'a>(
     if passes_burst(dir, is_awaited) {
         return dir.awaited_backlog.load(Ordering::Relaxed) > PASSING_BYTES_MAX;
     }
-    !dir.sync_step.covers(unsynced_bytes(segments)) || dir.backlog_bytes() > BURST_BYTES_MIN
+    !dir.sync_step.covers(unsynced_bytes(segments)) || dir.has_burst()
 }
 
 /// Whether a producer waits for a log while others have a burst. The kernel may be writing that burst back. An fsync then

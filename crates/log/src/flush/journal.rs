@@ -286,7 +286,10 @@ impl Journal {
         }
         let written = write_all_at(file.handle.as_ref(), bytes, position).describe("write", &self.path);
         written.inspect_err(|_| file.stale_end = file.stale_end.max(end))?;
-        self.dir.throughput.measure(end - position, || self.sync(file.handle.as_ref())).0?;
+        self.dir
+            .throughput
+            .measure(end - position, self.dir.has_burst(), || self.sync(file.handle.as_ref()))
+            .0?;
         file.laps.current.end = end;
         Ok(WriteOutcome::Durable)
     }

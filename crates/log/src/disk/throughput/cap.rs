@@ -13,10 +13,11 @@ const SYNC_TIME_MIN: Duration = Duration::from_millis(50);
 const LATENCY_FACTOR: u32 = 4;
 /// Smaller fsyncs may be slow for lack of IOPS, which the journal saves.
 const SYNC_BYTES_MIN: u64 = 128 << 10;
-/// The estimate is a moving average over this many periods. It falls slowly, since it does not see the bytes that the
-/// kernel writes back by itself.
-const PERIODS_UP: u64 = 4;
-const PERIODS_DOWN: u64 = 64;
+/// The estimate is a moving average over this many periods ...
+const PERIODS_MIN: u64 = 4;
+/// ... or over as many as a burst has lasted, up to this number. The bytes that the kernel writes back by itself count
+/// only at their fsync, so some periods of a burst show too few bytes and later ones too many.
+const PERIODS_MAX: u64 = 64;
 /// Appends at this percentage of the cap need all of it if they are written twice, with the file system's own writes.
 const NEAR_PERCENT: u64 = 40;
 /// With small fsyncs, the file system's own writes take the rest of the cap.
@@ -40,6 +41,8 @@ pub(super) struct Period {
     /// This includes the journal's copies.
     pub(super) synced_bytes: u64,
     pub(super) appended_bytes: u64,
+    /// Whether an fsync began during a burst.
+    pub(super) has_burst: bool,
 }
 
 impl Period {
@@ -67,6 +70,7 @@ pub(super) struct Cap {
     /// In bytes per second.
     estimate: Option<u64>,
     age: Duration,
+    burst_periods: u64,
     last: Period,
 }
 
@@ -80,10 +84,11 @@ impl Cap {
             *self = Self::default();
         }
         self.last = *period;
+        self.burst_periods = if period.has_burst { self.burst_periods + 1 } else { 0 };
         if period.shows_cap() && !is_old {
             let synced = period.per_second(period.synced_bytes);
             let cap = self.estimate.unwrap_or(synced);
-            let periods = if synced > cap { PERIODS_UP } else { PERIODS_DOWN };
+            let periods = self.burst_periods.clamp(PERIODS_MIN, PERIODS_MAX);
             self.estimate = Some((cap * (periods - 1) + synced) / periods);
         }
     }
@@ -121,6 +126,7 @@ mod tests {
             latency: Duration::from_millis(1),
             synced_bytes: synced_mb * MB,
             appended_bytes: appended_mb * MB,
+            has_burst: false,
         }
     }
 
@@ -172,14 +178,35 @@ mod tests {
         }
     }
 
+    /// The periods of a burst, each given as its number of seconds and the MB that each of them has synced.
+    fn burst(phases: &[(usize, u64)]) -> impl Iterator<Item = Period> {
+        let period = |synced_mb| Period { has_burst: true, ..busy(2, 10, synced_mb, 0) };
+        phases.iter().flat_map(move |(seconds, synced_mb)| std::iter::repeat_n(period(*synced_mb), *seconds))
+    }
+
     #[test]
-    fn the_estimate_follows_the_disk_but_not_a_writeback_by_the_kernel() {
-        let then = |period, seconds| {
-            let periods = [busy(3, 40, 100, 0)].into_iter().chain(std::iter::repeat_n(period, seconds));
-            after(periods).estimate().unwrap() / MB
-        };
-        assert!(then(busy(3, 10, 10, 0), 15) >= 80);
-        assert!(then(busy(3, 40, 25, 0), 300) <= 26);
-        assert!(then(busy(3, 40, 200, 0), 10) >= 190);
+    fn the_estimate_follows_the_disk() {
+        let then = |period| after([busy(3, 40, 100, 0)].into_iter().chain([period; 20])).estimate().unwrap();
+        assert_eq!([25, 200].map(|mb| then(busy(3, 40, mb, 0)) / MB), [25, 199]);
+    }
+
+    #[test]
+    fn the_estimate_is_the_mean_of_a_burst_that_the_kernel_writes_back() {
+        let estimate = |phases| after(burst(phases)).estimate().unwrap() / MB;
+        assert_eq!(estimate(&[(20, 25), (5, 5)]), 20);
+        assert_eq!(estimate(&[(20, 25), (15, 5), (10, 55)]), 24);
+        let uneven = [(1, 5), (1, 45)].repeat(100);
+        assert_eq!(estimate(&uneven), 25);
+    }
+
+    #[test]
+    fn an_estimate_that_a_burst_has_left_too_high_does_not_keep_the_journal() {
+        let mut cap = after(burst(&[(60, 48)]));
+        let twice_written = busy(8, 50, 23, 12);
+        let seconds = (1..=60).find(|_| {
+            cap.on_period(&twice_written);
+            cap.is_near()
+        });
+        assert_eq!(seconds, Some(5));
     }
 }
