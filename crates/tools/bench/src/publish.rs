@@ -25,7 +25,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     let mut samples = Samples::default();
     for arguments in RUNS {
         let path = measure(&root.join(SAMPLES_DIRECTORY), checksum, arguments)?;
-        samples.add(&fs::read_to_string(path)?);
+        samples.add(&fs::read_to_string(&path)?).with_context(|| path.display().to_string())?;
     }
     let caption = caption(&program)?;
     for table in TABLES {

@@ -7,8 +7,26 @@ const PERFORMANCE: &str = "docs/concepts/performance.md";
 
 /// The arguments of each run. Each starts its own clusters, and warms Kafka.
 pub(super) const RUNS: &[&[&str]] = &[
+    &["--rows=capped", "--skip=1000 partitions", "--passes=2", "--first-pass=none", "--no-fill"],
     &[
-        "--rows=replicated-large,replicated-small",
+        // With 1,000 partitions, Kafka runs out of CPU before it reaches the cap.
+        "--rows=capped-sustained",
+        "--skip=12 partitions,100 partitions",
+        "--without=kafka",
+        "--passes=2",
+        "--first-pass=none",
+        "--no-fill",
+    ],
+    &[
+        "--rows=capped-sustained",
+        "--volume-fs=xfs",
+        "--skip=1000 partitions,100 KB,1 MB",
+        "--passes=2",
+        "--first-pass=none",
+        "--no-fill",
+    ],
+    &[
+        "--rows=replicated-small",
         "--tools=librdkafka",
         "--slow-disks",
         "--without=flushed",
@@ -26,9 +44,16 @@ pub(super) const RUNS: &[&[&str]] = &[
         "--first-pass=kafka",
         "--no-fill",
     ],
-    &["--rows=ordinary", "--variations=calm", "--tools=perf", "--slow-disks", "--passes=3", "--no-fill"],
-    // With 1,000 partitions, Kafka runs out of CPU before it reaches the cap.
-    &["--rows=capped", "--skip=1000 partitions", "--passes=2", "--first-pass=none", "--no-fill"],
+    &[
+        "--rows=ordinary",
+        "--variations=calm",
+        // At the row's other rate, Kafka runs out of CPU.
+        "--rates=1000",
+        "--tools=perf",
+        "--slow-disks",
+        "--passes=3",
+        "--no-fill",
+    ],
 ];
 
 const DURABLE: Heading = ("Klamm durable", &["[Klamm]"]);
@@ -60,8 +85,7 @@ pub(super) const TABLES: &[Table] = &[
         name: "latency",
         page: PERFORMANCE,
         title: "",
-        // At the row's other rate, Kafka runs out of CPU.
-        keys: &["ordinary", "1000 records/s"],
+        keys: &["ordinary"],
         rows: &[KAFKA, CACHED, DURABLE, ON_1_MS, ON_3_MS, BARE_JOURNAL],
         columns: &[("p50, ms", &["p50"]), ("p99, ms", &["p99"]), ("cores", &["cores of the nodes"])],
         is_chart: false,
@@ -69,12 +93,9 @@ pub(super) const TABLES: &[Table] = &[
     Table {
         name: "performance",
         page: PERFORMANCE,
-        title: "The throughput of librdkafka with large and with small batches",
+        title: "The throughput of librdkafka with small batches",
         keys: &[],
-        rows: &[
-            ("batches of 1 MB, MiB/s", &["replicated-large"]),
-            ("batches of 16 KiB, MiB/s", &["replicated-small"]),
-        ],
+        rows: &[("batches of 16 KiB, MiB/s", &["replicated-small"])],
         columns: &[KAFKA, CACHED, DURABLE, ON_1_MS, ON_3_MS],
         is_chart: true,
     },
@@ -110,12 +131,17 @@ pub(super) const TABLES: &[Table] = &[
         title: "",
         keys: &["capped-sustained"],
         rows: &[
-            ("12 partitions, 16 KiB", &["12 partitions", "16 KiB"]),
-            ("12 partitions, 100 KB", &["12 partitions", "100 KB"]),
-            ("12 partitions, 1 MB", &["12 partitions", "1 MB"]),
-            ("100 partitions, 16 KiB", &["100 partitions", "16 KiB"]),
-            ("100 partitions, 100 KB", &["100 partitions", "100 KB"]),
-            ("100 partitions, 1 MB", &["100 partitions", "1 MB"]),
+            ("12 partitions, 16 KiB", &["ext4", "12 partitions", "16 KiB"]),
+            ("12 partitions, 100 KB", &["ext4", "12 partitions", "100 KB"]),
+            ("12 partitions, 1 MB", &["ext4", "12 partitions", "1 MB"]),
+            ("100 partitions, 16 KiB", &["ext4", "100 partitions", "16 KiB"]),
+            ("100 partitions, 100 KB", &["ext4", "100 partitions", "100 KB"]),
+            ("100 partitions, 1 MB", &["ext4", "100 partitions", "1 MB"]),
+            ("1,000 partitions, 16 KiB", &["ext4", "1000 partitions", "16 KiB"]),
+            ("1,000 partitions, 100 KB", &["ext4", "1000 partitions", "100 KB"]),
+            ("1,000 partitions, 1 MB", &["ext4", "1000 partitions", "1 MB"]),
+            ("XFS, 12 partitions, 16 KiB", &["xfs", "12 partitions", "16 KiB"]),
+            ("XFS, 100 partitions, 16 KiB", &["xfs", "100 partitions", "16 KiB"]),
         ],
         columns: &[
             ("share of the cap: Klamm", &["sustained [Klamm]"]),

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use serde::Deserialize;
+use serde_json::{Deserializer, Value};
 
 use crate::ratio::median;
 
@@ -40,14 +41,20 @@ pub(super) struct Spread {
 }
 
 impl Samples {
-    /// Skips the lines of uncounted passes, which have other fields.
-    pub(super) fn add(&mut self, text: &str) {
-        for line in text.lines().filter_map(|line| serde_json::from_str::<Line>(line).ok()) {
+    pub(super) fn add(&mut self, text: &str) -> anyhow::Result<()> {
+        for value in Deserializer::from_str(text).into_iter::<Value>() {
+            let value = value?;
+            // Such a line reports a pass when it ends. If that pass counts, a later line has its figures too.
+            if value.get("found").is_some() {
+                continue;
+            }
+            let line = Line::deserialize(&value).with_context(|| value.to_string())?;
             let name = format!("{} | {} | {} [{}]", line.disk, line.row, line.what, line.contender);
             let series = self.0.entry(name).or_default();
             series.values.extend(line.values.into_iter().chain(line.mib_per_second));
             series.is_of_cold_kafka |= line.contender.starts_with("Kafka") && !line.is_kafka_warm;
         }
+        Ok(())
     }
 
     /// The figure whose name contains all of `keys`, if it was measured.
@@ -95,7 +102,7 @@ pub(super) mod tests {
                 "disk": "fast", "row": "row", "what": what, "contender": contender, "values": values,
                 "is_kafka_warm": *what != "cold"
             });
-            samples.add(&line.to_string());
+            samples.add(&line.to_string()).unwrap();
         }
         samples
     }
@@ -107,6 +114,15 @@ pub(super) mod tests {
         assert_eq!(text(&[6.31, 7.0, 5.96]), "6.3 (6.0–7.0)");
         assert_eq!(text(&[0.991, 0.992]), "0.99");
         assert_eq!(text(&[0.0, 0.0]), "0");
+    }
+
+    #[test]
+    fn only_the_report_of_a_pass_is_skipped() {
+        let add = |text| Samples::default().add(text).is_ok();
+        assert_eq!(
+            [r#"{"found": []}"#, r#"{"row": "row"}"#, r#"{"found": ["#].map(add),
+            [true, false, false]
+        );
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         // A node that is killed with ten thousand partitions takes minutes to recover, so do not wait for it after
         // the last kill.
         let is_last = topics > 1;
-        let times = if is_last { 1 } else { run.options.passes.min(2) };
+        let times = if is_last { 1 } else { run.options.passes.min(3) };
         let mut taken = [Vec::new(), Vec::new()];
         for _ in 0..times {
             for (system, taken) in SYSTEMS.into_iter().zip(&mut taken) {
