@@ -36,7 +36,7 @@ fn the_transcript_of_every_release_replays() {
     let Some(helm) = skip::unless(test, tools::conda_program("kubernetes-helm", "4.2.0")) else { return };
     let Some(python) = transcript_python(test) else { return };
     let transcripts = files_of_releases(".transcript");
-    assert!(transcripts.len() >= 2, "transcripts are missing: {transcripts:?}");
+    assert!(transcripts.len() >= 3, "transcripts are missing: {transcripts:?}");
     for transcript in transcripts {
         let mut replay = python.command();
         replay.env("HELM", helm.with_file_name("helm")).args(["tests/released/transcript.py", "replay"]);
@@ -70,7 +70,7 @@ fn check(test: &str, script: &str, suffix: &str) {
     let python = python.command();
     let klamm = node_process::binary().unwrap();
     let files = files_of_releases(suffix);
-    assert!(files.len() >= 5, "releases are missing: {files:?}");
+    assert!(files.len() >= 6, "releases are missing: {files:?}");
     for file in files {
         let mut command = Command::new("unshare");
         command.args(["--net", "--map-root-user", "sh", "-c", IN_NAMESPACE]).arg(&ip);
