@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What a released build offered must stay: commands with their flags, settings, metrics, HTTP routes.
+"""What a released build offered must stay: commands with their flags, metrics, HTTP routes.
 
 interface.py record KLAMM FILE    write down what the program KLAMM offers
 interface.py check  KLAMM FILE    exit 0 only if KLAMM still offers all of it (more is fine)
