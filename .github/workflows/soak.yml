@@ -28,7 +28,7 @@ jobs:
       - uses: ./.github/actions/prepare
       # The capped volumes of `bursts` need cgroup v1, and this runner has only v2.
       - run: .ci/run soak --part ${{ matrix.part }}/2 --skip bursts
-      - if: failure()
+      - if: always()
         uses: actions/upload-artifact@v4
         with:
           name: soak-${{ matrix.part }}

@@ -7,6 +7,8 @@ mod campaigns;
 mod results;
 mod work;
 
+use std::env;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -123,6 +125,14 @@ fn revision(root: &Path, profile: &str) -> anyhow::Result<String> {
     Ok(revision)
 }
 
+/// A pass counts for these sources and the whole campaign, so no inherited variable may replace the program or
+/// scale a test down.
+fn remove_test_variables(command: &mut Command, inherited: impl Iterator<Item = OsString>) {
+    for name in inherited.filter(|name| name.as_encoded_bytes().starts_with(b"KLAMM_")) {
+        command.env_remove(name);
+    }
+}
+
 struct Runner<'a> {
     workspace: &'a Workspace,
     directory: &'a Path,
@@ -148,8 +158,7 @@ impl Runner<'_> {
 
     fn command(&self, work: &Work) -> anyhow::Result<Command> {
         let mut command = cargo(&self.workspace.root);
-        // The result is stored for these sources, so no other program may stand in for them.
-        command.env_remove("KLAMM_BIN");
+        remove_test_variables(&mut command, env::vars_os().map(|(name, _)| name));
         match work {
             Work::Tests(tests) => {
                 command.args(["test", "--locked", "--profile", self.profile]);
@@ -231,6 +240,16 @@ mod tests {
         assert_eq!(due("soak --minutes 10"), [false; 4]);
         assert_eq!(due("soak --keep-outdated"), [true, true, false, false]);
         assert_eq!(due("soak --again"), [true; 4]);
+    }
+
+    #[test]
+    fn a_campaign_inherits_no_variable_of_the_tests() {
+        let mut command = Command::new("cargo");
+        let inherited = ["KLAMM_BIN", "KLAMM_CHAOS_FAULTS", "PATH"];
+        remove_test_variables(&mut command, inherited.into_iter().map(OsString::from));
+        let changed: Vec<_> =
+            command.get_envs().map(|(name, value)| (name.to_str().unwrap(), value)).collect();
+        assert_eq!(changed, [("KLAMM_BIN", None), ("KLAMM_CHAOS_FAULTS", None)]);
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "mixed-faults",
         what: "every kind of fault in one cluster, with acks=1 and with transactions in a compacted topic",
-        minutes: 20,
+        minutes: 15,
         work: Work::Tests(with_nodes(&["after_every_kind_of_fault"])),
     },
     Campaign {
@@ -77,7 +77,7 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "crashes",
         what: "every state that a power cut can leave of a log",
-        minutes: 18,
+        minutes: 15,
         work: Work::Tests(
             tests("klamm-log", "storage", &["crash_enumeration_full", "a_crash_at_every_step"]).at_a_time(2),
         ),
@@ -178,7 +178,7 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "churn",
         what: "short-lived topics and groups leave nothing behind; undeletes, restores and faults of the store",
-        minutes: 15,
+        minutes: 10,
         work: Work::Tests(
             with_nodes(&[
                 "leave_no_memory_behind",
@@ -302,7 +302,7 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "large-messages",
         what: "the largest messages in each codec, under memory limits of 256 MiB and 1 GiB",
-        minutes: 9,
+        minutes: 2,
         work: Work::Tests(
             with_nodes(&["large_messages_cause_no_oom_kill"]).with(&[("KLAMM_MEMORY_MIB_MAX", "1024")]),
         ),
@@ -367,6 +367,12 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
             "--only",
             "files,packages,systemd,monitoring,containers,applications",
         ]),
+    },
+    Campaign {
+        name: "image-build",
+        what: "the README's Compose cluster under kills, with the program compiled inside the image",
+        minutes: 20,
+        work: Work::Xtask(&["deploy-test", "--only", "containers", "--compile"]),
     },
     Campaign {
         name: "compose",

@@ -56,6 +56,8 @@ impl Results {
         passed_on: Option<String>,
         seconds: u64,
     ) -> anyhow::Result<()> {
+        // Another soak in this checkout may have stored results meanwhile.
+        *self = Self::load(self.file.clone());
         let record = self.records.entry(name.to_owned()).or_default();
         record.failed = passed_on.is_none();
         record.seconds = seconds;
@@ -107,5 +109,15 @@ mod tests {
         assert_eq!([row("one"), row("two")], ["passed one 1.5", "outdated one 1.5"]);
         load().store(CAMPAIGNS[0].name, None, 30).unwrap();
         assert_eq!([row("one"), row("two")], ["FAILED one 0.5"; 2]);
+    }
+
+    #[test]
+    fn two_soaks_keep_each_others_results() {
+        let directory = tempfile::tempdir().unwrap();
+        let load = || Results::load(directory.path().join("results.json"));
+        let [mut first, mut second] = [load(), load()];
+        first.store("a", None, 1).unwrap();
+        second.store("b", Some("one".to_owned()), 1).unwrap();
+        assert_eq!(["a", "b"].map(|name| load().status(name, "one")), [Status::Failed, Status::Passed]);
     }
 }
