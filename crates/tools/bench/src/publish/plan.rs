@@ -47,8 +47,9 @@ pub(super) const RUNS: &[&[&str]] = &[
     &[
         "--rows=ordinary",
         "--variations=calm",
-        // At the row's other rate, Kafka runs out of CPU.
         "--rates=1000",
+        // On two cores, Kafka's latency would mostly show its shortage of CPU.
+        "--without=kafka",
         "--tools=perf",
         "--slow-disks",
         "--passes=3",
@@ -74,9 +75,11 @@ pub(super) const TABLES: &[Table] = &[
         rows: &[
             ("MiB/s to one partition, batches of 16 KiB", &["replicated-small"]),
             ("MiB/s to 600 partitions, batches of 16 KiB", &["replicated-widest"]),
-            ("MiB/s to 12 partitions, zstd, `acks=1`", &["replicated-zstd"]),
+            (
+                "share of a volume's throughput cap, 100 partitions, batches of 16 KiB",
+                &["capped-sustained", "ext4", "100 partitions", "16 KiB", "sustained ["],
+            ),
             ("new leaders after `kill -9`, 1,000 partitions, ms", &["kill -9", " 1000 partitions"]),
-            ("memory of all nodes, 10,000 partitions, MiB", &["MiB resident, 10000 idle"]),
         ],
         columns: DEFAULTS,
         is_chart: false,
@@ -86,7 +89,7 @@ pub(super) const TABLES: &[Table] = &[
         page: PERFORMANCE,
         title: "",
         keys: &["ordinary"],
-        rows: &[KAFKA, CACHED, DURABLE, ON_1_MS, ON_3_MS, BARE_JOURNAL],
+        rows: &[CACHED, DURABLE, ON_1_MS, ON_3_MS, BARE_JOURNAL],
         columns: &[("p50, ms", &["p50"]), ("p99, ms", &["p99"]), ("cores", &["cores of the nodes"])],
         is_chart: false,
     },
@@ -118,9 +121,10 @@ pub(super) const TABLES: &[Table] = &[
         keys: &["replicated-partitions"],
         rows: &[
             ("1,000 partitions: failover, ms", &["kill -9", " 1000 partitions"]),
-            ("memory, MiB", &["MiB resident, 1000 idle"]),
+            // Kafka's memory only shows its heap setting.
+            ("memory, MiB", &["MiB resident, 1000 idle", "[Klamm]"]),
             ("10,000 partitions: failover, ms", &["kill -9", "10000 partitions"]),
-            ("memory, MiB", &["MiB resident, 10000 idle"]),
+            ("memory, MiB", &["MiB resident, 10000 idle", "[Klamm]"]),
         ],
         columns: DEFAULTS,
         is_chart: false,
