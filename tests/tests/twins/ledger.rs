@@ -239,12 +239,20 @@ impl Ledger {
         };
         let is_about_batch =
             INVALID_RECORD.contains(&&*failure.name) || failure.text.contains("part of a batch");
+        // librdkafka reuses the sequence of a batch that it has purged in an abort. Klamm refuses that on purpose.
+        let has_left_its_sequence = |other: &Record| {
+            other.is_cancelled
+                && other.has_failed
+                && other.transaction < record.transaction
+                && (other.topic, other.producer) == (record.topic, record.producer)
+        };
         let is_explained = record.is_invalid
             || record.is_cancelled
             || (is_in_transaction && self.is_doomed)
             || (self.is_impatient && failure.is_retriable)
             || self.is_about_expiry(failure)
             || (is_about_batch && self.records.iter().any(may_share_batch))
+            || (failure.name == "UNKNOWN_PRODUCER_ID" && self.records.iter().any(has_left_its_sequence))
             || (!self.lasting.contains(&record.topic) && self.is_about_deletion(failure));
         if !is_explained {
             self.note(Harm::Refused(failure.name.clone()), format!("record {number}: {}", failure.text));
@@ -543,6 +551,28 @@ mod tests {
             ledger.on_acknowledged(2, partition, offset);
             ledger.on_hung(String::new());
             assert_eq!(Vec::from_iter(ledger.harms.into_keys()), [expected]);
+        }
+    }
+
+    #[test]
+    fn a_reused_sequence_is_expected_only_after_an_abort_has_purged_a_record_of_that_topic() {
+        let failure =
+            |name: &str| Failure { name: name.to_owned(), is_retriable: false, text: String::new() };
+        for (is_purged, topic, is_harm) in [(true, 0, false), (true, 1, true), (false, 0, true)] {
+            let mut ledger = Ledger::new(&[0, 1], false);
+            ledger.on_transaction_begun();
+            ledger.on_sent((0, 0), 1, None, false);
+            ledger.on_cancelled(None);
+            if is_purged {
+                ledger.on_record_failed(0, &failure("_PURGE_QUEUE"));
+            } else {
+                ledger.on_acknowledged(0, 0, 0);
+            }
+            ledger.on_transaction_ended();
+            ledger.on_transaction_begun();
+            ledger.on_sent((topic, 0), 1, None, false);
+            ledger.on_record_failed(1, &failure("UNKNOWN_PRODUCER_ID"));
+            assert_eq!(!ledger.harms.is_empty(), is_harm, "purged: {is_purged}, topic {topic}");
         }
     }
 
