@@ -76,6 +76,7 @@ def main():
     if sys.argv[1] == "record":
         with open(sys.argv[3], "w") as f:
             json.dump(now, f, indent=1, sort_keys=True)
+            f.write("\n")
         return 0
     was = json.loads(Path(sys.argv[3]).read_text())
     gone = [f"{c} {f}" for c, flags in was["commands"].items() for f in flags if f not in now["commands"].get(c, [])]
