@@ -111,7 +111,7 @@ pub(super) const TABLES: &[Table] = &[
             ("Java, 600 partitions, batches of 16 KiB", &["replicated-widest"]),
             ("`klamm perf`, 12 partitions, zstd, `acks=1`", &["replicated-zstd"]),
         ],
-        columns: &[KAFKA, CACHED, DURABLE, BARE_JOURNAL],
+        columns: &[KAFKA, CACHED, DURABLE],
         is_chart: false,
     },
     Table {
