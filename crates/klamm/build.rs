@@ -1,4 +1,4 @@
-//! Finds the commit that `klamm --version` names.
+//! Finds the commit that `klamm --version` names, and chooses how the debug build is linked.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,6 +15,16 @@ fn main() {
     let commit = given.filter(|commit| !commit.is_empty()).or(archived).or_else(checked_out);
     let suffix = commit.map(|commit| format!(" ({commit:.10})")).unwrap_or_default();
     println!("cargo::rustc-env=VERSION_WITH_COMMIT={}{suffix}", env!("CARGO_PKG_VERSION"));
+    link_debug_build_at_fixed_address();
+}
+
+/// As a position-independent executable, the debug build applies half a million relocations at each start, and the
+/// tests start it thousands of times. Optimised builds remain position-independent.
+fn link_debug_build_at_fixed_address() {
+    let is = |variable: &str, value: &str| std::env::var_os(variable).is_some_and(|found| found == value);
+    if is("PROFILE", "debug") && is("TARGET", "x86_64-unknown-linux-gnu") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
 }
 
 /// The commit of the checkout. Makes cargo run this script again when it changes.
