@@ -206,7 +206,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let disk = Disk::make(dir.path().join("image"), dir.path().join("disk")).unwrap();
         let mut unshare = administration("unshare");
-        unshare.args(["--mount", "sh", "-c", "echo; read -r _"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        // The first namespace has an ordinary copy. The second belongs to another user namespace, so its copy is locked.
+        let script = "unshare --map-root-user --mount sh -c 'echo; read -r _'; exit";
+        unshare.args(["--mount", "sh", "-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut namespace = unshare.spawn().unwrap();
         namespace.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
 

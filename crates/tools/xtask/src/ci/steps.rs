@@ -7,6 +7,7 @@ use anyhow::ensure;
 use self::Tier::{Check, Soak, System, Test};
 use super::{Context, fuzz, nextest};
 use crate::command::{cargo, run};
+use crate::side_by_side::processors;
 use crate::workspace::Package;
 use crate::{dependencies, mutants, test_programs, tidy};
 
@@ -70,8 +71,13 @@ pub(super) fn parse_name(name: &str) -> Result<&'static str, String> {
     })
 }
 
+/// The tests of the program mostly wait for their nodes, so one test for each core leaves a small machine half idle.
+const UNIT_THREADS_MIN: usize = 5;
+
 fn unit(context: &Context<'_>) -> anyhow::Result<()> {
-    run(context.skips.pass_to(cargo(&context.workspace.root).args(["test", "--locked"])))
+    let mut command = cargo(&context.workspace.root);
+    command.env("RUST_TEST_THREADS", processors().max(UNIT_THREADS_MIN).to_string());
+    run(context.skips.pass_to(command.args(["test", "--locked"])))
 }
 
 fn fmt(context: &Context<'_>) -> anyhow::Result<()> {
