@@ -125,8 +125,7 @@ impl ConnectError {
             message: Option<String>,
         }
         let problem = serde_json::from_slice::<Problem>(body).ok();
-        // The worker's web server writes HTML: when it rejects an address, and until Connect has started.
-        let page = if problem.is_none() { String::from_utf8_lossy(body) } else { "".into() };
+        // Until Connect has started, the worker's web server answers with HTML.
         let has_no_api = status == 404 && problem.is_none();
         let message =
             problem.and_then(|problem| problem.message).unwrap_or_else(|| format!("HTTP status {status}"));
@@ -135,9 +134,11 @@ impl ConnectError {
         let is_rebalancing = (status == 409 && !message.contains("already exists"))
             || (status == 500 && message.contains("ensuring membership in the cluster"))
             || status == 503;
+        // Kafka 4.3.1 sends these words in HTML, and 4.3.2 in JSON.
+        let says = |words: &str| String::from_utf8_lossy(body).contains(words);
         match status {
             401 => Self::Login { url },
-            400 if page.contains("Ambiguous URI") || page.contains("Suspicious Path") => Self::Unaddressable,
+            400 if says("Ambiguous URI") || says("Suspicious Path") => Self::Unaddressable,
             _ if has_no_api => Self::NotConnect { url },
             _ if is_rebalancing => Self::Rebalancing { message },
             _ => Self::Rejected { status, message },

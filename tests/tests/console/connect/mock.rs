@@ -102,7 +102,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, state: &Mutex<State>
         }
         "/connectors/slow" => std::future::pending().await,
         "/connectors/huge" => (200, " ".repeat(33 << 20)),
-        // Kafka 4.3 sends these pages while it starts, and for each name with a slash.
+        // Kafka 4.3.1 sends these pages while it starts, and for each name with a slash.
         "/connectors/starting" => (404, "<h2>HTTP ERROR 404 Not Found</h2>".to_owned()),
         _ if target.contains("/kafka%2F4") => {
             (400, "<h2>HTTP ERROR 400 Ambiguous URI path separator</h2>".to_owned())
