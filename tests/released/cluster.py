@@ -75,7 +75,8 @@ class Cluster:
             if any(n.poll() is not None for n in self.nodes):
                 break
             o = subprocess.run([self.klamm, "cluster", "brokers", "--bootstrap-server", ",".join(self.boot)], capture_output=True, text=True, check=False)
-            if o.returncode == 0 and o.stdout.count("active") == 3:
+            # Until a broker has registered again, it is listed as it was when the archive was made.
+            if o.returncode == 0 and o.stdout.count("active") == 3 and all(address in o.stdout for address in self.boot):
                 if os.path.isdir(self.store):
                     with open(os.path.join(self.root, "registry.log"), "w") as log:
                         self.nodes.append(subprocess.Popen([self.klamm, "registry", "--bootstrap-server", ",".join(self.boot), "--listen", self.registry], stdout=log, stderr=log))
