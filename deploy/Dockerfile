@@ -6,7 +6,7 @@
 #
 # Settings are Kafka's, as KAFKA_* or KAFKA_CFG_* variables; docs/reference/settings.md has them all.
 
-ARG BUILD_IMAGE=rust:1.95-slim-bookworm
+ARG BUILD_IMAGE=rust:1.100-slim-bookworm
 ARG RUN_IMAGE=debian:bookworm-slim
 
 FROM ${BUILD_IMAGE} AS build

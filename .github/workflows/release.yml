@@ -13,7 +13,8 @@ jobs:
     strategy:
       matrix:
         # A program for Linux needs the glibc that it was built with, so it is built in Debian 11, which has 2.31.
-        # That image has all that the build needs. The runner brings its own Node for the actions, which needs 2.28.
+        # Rust 1.100 has no image on Debian 11, so rustup adds it to this one.
+        # The runner brings its own Node for the actions, which needs 2.28.
         include:
           - { runner: ubuntu-24.04, image: "rust:1.95-bullseye" }
           - { runner: ubuntu-24.04-arm, image: "rust:1.95-bullseye" }

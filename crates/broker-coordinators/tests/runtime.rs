@@ -565,7 +565,7 @@ async fn no_acknowledged_value_goes_back_while_leaders_change() {
     let mover = tokio::spawn({
         let all = all.clone();
         async move {
-            for round in 0_i32.. {
+            for round in 0..i32::MAX {
                 all.cluster.until_isr(&[1, 2, 3]).await;
                 all.cluster.elect(round % 3 + 1, &[1, 2, 3]).await;
                 tokio::time::sleep(Duration::from_millis(40)).await;

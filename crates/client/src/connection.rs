@@ -285,10 +285,7 @@ impl Shared {
         let offer: SaslHandshakeResponse =
             self.call(&SaslHandshakeRequest { mechanism }, VERSION, timeout).await?.decode()?;
         let offered = format!("the listener offers {}", offer.mechanisms.join(", "));
-        ApiError::check(
-            offer.error_code,
-            Some(&offered).filter(|_| !offer.mechanisms.is_empty()).map(String::as_str),
-        )?;
+        ApiError::check(offer.error_code, (!offer.mechanisms.is_empty()).then_some(offered.as_str()))?;
         let (mut exchange, mut message) = login.begin().map_err(failed)?;
         loop {
             let request = SaslAuthenticateRequest { auth_bytes: message.into() };

@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     // Not only nodes need this: `klamm perf` and the console may open more connections than the 256 that
     // macOS allows by default.
     klamm_os::raise_open_files_limit();
-    memory::return_large_buffers_at_once();
+    memory::return_early();
     memory::return_regularly();
     if let Some(exit) = by_name() {
         return exit;

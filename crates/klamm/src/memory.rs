@@ -1,9 +1,12 @@
 //! The allocator, and the return of freed memory to the system.
 
-use std::ffi::{c_int, c_long};
-use std::hint::black_box;
+use std::ffi::c_long;
 use std::thread;
 use std::time::Duration;
+
+use mimalloc::sys::{
+    mi_option_arena_max_object_size, mi_option_arena_purge_mult, mi_option_set_default, mi_option_t,
+};
 
 /// mimalloc suits batches and network buffers, which are large and short-lived, and are freed on other
 /// threads than those that allocated them.
@@ -13,44 +16,38 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The longest time for which an idle process keeps memory that it has freed.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// `mi_option_arena_max_object_size` in `mimalloc.h`, and its default in KiB. The crate has no name for it.
-const ARENA_OBJECT_MAX: c_int = 45;
-const ARENA_OBJECT_DEFAULT_KIB: c_long = 2 << 20;
 /// mimalloc's own pages have up to this size, and must stay in its arenas.
 const ARENA_OBJECT_MIN_KIB: c_long = 4 << 10;
+/// mimalloc's default for the largest object in an arena.
+const ARENA_OBJECT_MAX_KIB: c_long = 2 << 20;
 
-// SAFETY: The signatures are those of `mimalloc.h`. The functions take no pointers, and check the option's range.
-#[allow(unsafe_code, reason = "the mimalloc crate cannot set options")]
-unsafe extern "C" {
-    safe fn mi_option_get(option: c_int) -> c_long;
-    safe fn mi_option_set(option: c_int, value: c_long);
-}
-
-/// Makes a buffer of more than 1/256 of the memory limit return to the system as soon as it is freed. Must be called
-/// before other threads start.
+/// Makes freed memory return to the system after a second, and a buffer of more than 1/256 of the memory limit at once.
+/// Must be called before other threads start.
 ///
-/// mimalloc keeps freed memory for a second. Large messages of varying sizes rarely fit into each other's gaps, so the
+/// Large messages of varying sizes rarely fit into each other's gaps. With mimalloc's own delay of four seconds, the
 /// process would hold much more than its memory budget counts.
-pub(crate) fn return_large_buffers_at_once() {
+pub(crate) fn return_early() {
+    set_default(mi_option_arena_purge_mult, 1);
     let limit = klamm_os::ResourceLimits::of_process().memory_bytes;
     let Some(kib) = limit.and_then(|bytes| c_long::try_from((bytes / 256) >> 10).ok()) else { return };
-    // The environment may have set the option.
-    if mi_option_get(ARENA_OBJECT_MAX) == ARENA_OBJECT_DEFAULT_KIB {
-        mi_option_set(ARENA_OBJECT_MAX, kib.clamp(ARENA_OBJECT_MIN_KIB, ARENA_OBJECT_DEFAULT_KIB));
-    }
+    set_default(mi_option_arena_max_object_size, kib.clamp(ARENA_OBJECT_MIN_KIB, ARENA_OBJECT_MAX_KIB));
+}
+
+/// Sets an option of mimalloc, unless the environment has set it.
+#[allow(unsafe_code, reason = "the mimalloc crate has no safe form of this function")]
+fn set_default(option: mi_option_t, value: c_long) {
+    // SAFETY: The function takes no pointers, checks the option's range, and stores the value atomically.
+    unsafe { mi_option_set_default(option, value) };
 }
 
 /// Lets an idle process return what it has freed after a burst.
 ///
-/// mimalloc has no timer: it returns memory only when a thread frees further pages, or ends
-/// (`mi_theap_collect_ex` in its `theap.c`). So this regularly starts a thread that allocates one byte and
-/// ends.
+/// mimalloc has no timer: by itself, it returns memory only when a thread allocates or frees further pages.
 pub(crate) fn return_regularly() {
     let returning = || {
         loop {
             thread::sleep(RETURN_INTERVAL);
-            // At the limit of threads, the memory waits for the next round.
-            drop(thread::Builder::new().spawn(|| drop(black_box(Box::new(0_u8)))));
+            mimalloc::collect(true);
         }
     };
     drop(thread::Builder::new().name("klamm-memory".to_owned()).spawn(returning));
@@ -61,7 +58,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_version_of_mimalloc_has_the_option_under_that_number() {
-        assert_eq!(mi_option_get(ARENA_OBJECT_MAX), ARENA_OBJECT_DEFAULT_KIB);
+    fn freed_memory_is_kept_for_a_second() {
+        return_early();
+        let delay_ms = mimalloc::option_get(mimalloc::sys::mi_option_purge_delay);
+        assert_eq!(delay_ms * mimalloc::option_get(mi_option_arena_purge_mult), 1000);
     }
 }

@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use klamm_client::{ClientOptions, NodeAddress};
-use parking_lot::RwLockReadGuard;
+use parking_lot::RecursiveRwLockReadGuard;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::state::{ContextIds, Decision, Record, RegistryError, State};
@@ -95,7 +95,7 @@ impl Store {
     /// Returns the state as far as this node has read the topic. No record is applied while the guard lives,
     /// and a second call before it is dropped can deadlock.
     pub(crate) fn read(&self) -> impl Deref<Target = State> + '_ {
-        RwLockReadGuard::map(self.0.local.read(), |copy| &copy.state)
+        RecursiveRwLockReadGuard::map(self.0.local.read(), |copy| &copy.state)
     }
 
     /// Like [`Self::read`], but returns `None` unless the whole topic has been read. Without `may_block` it
@@ -103,7 +103,7 @@ impl Store {
     pub(crate) fn read_loaded(&self, may_block: bool) -> Option<impl Deref<Target = State> + '_> {
         let local = &self.0.local;
         let copy = if may_block { local.read() } else { local.try_read()? };
-        local.is_loaded().then(|| RwLockReadGuard::map(copy, |copy| &copy.state))
+        local.is_loaded().then(|| RecursiveRwLockReadGuard::map(copy, |copy| &copy.state))
     }
 
     /// The id of the Kafka cluster, once a broker has responded.

@@ -172,7 +172,7 @@ fn shake_hands(
     host: &'static str,
     client_auth: ClientAuth,
 ) -> Result<Option<String>, rustls::Error> {
-    let own = Some(file(dir, "own.all.pem", "")).filter(|_| client_auth != ClientAuth::None);
+    let own = (client_auth != ClientAuth::None).then_some(file(dir, "own.all.pem", ""));
     let config = client_config(&file(dir, "ca.pem", ""), own.as_ref(), None, true).unwrap();
     connect(config, server.clone(), host)
 }

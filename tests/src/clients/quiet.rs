@@ -112,7 +112,7 @@ impl QuietClients {
 async fn write(producer: Producer, at: TopicPartition, records: Records) {
     let mut ticks = interval(PERIOD);
     let mut deliveries = JoinSet::new();
-    for number in 0_usize.. {
+    for number in 0..usize::MAX {
         let due = ticks.tick().await;
         records.lock().push(Timed { due, fate: Fate::Unknown(ProduceError::Closed), read: None });
         let record = OwnedRecord::of_value(setup::now(), (number as u64).to_be_bytes().to_vec().into());

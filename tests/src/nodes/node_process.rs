@@ -267,9 +267,9 @@ fn find_or_build() -> Result<PathBuf, String> {
     if let Ok(named) = env::var("KLAMM_BIN") {
         return Ok(named.into());
     }
-    // target/PROFILE/deps/TEST
+    // target/PROFILE/build/PACKAGE/HASH/out/TEST
     let this = env::current_exe().map_err(|error| error.to_string())?;
-    let profile_dir = this.ancestors().nth(2).ok_or("the test lies in no build directory")?;
+    let profile_dir = this.ancestors().nth(5).ok_or("the test lies in no build directory")?;
     let profile = profile_dir.file_name().unwrap_or_default().to_string_lossy();
     let profile = if profile == "debug" { "dev".into() } else { profile };
     let target_dir = profile_dir.parent().ok_or("the test lies in no build directory")?;

@@ -71,7 +71,7 @@ async fn under_load(cluster: &Cluster, check: impl Future<Output = ()>) {
     let admin = cluster.admin();
     let at = TopicPartition::parse_dir_name("orders-0").unwrap();
     let load = async {
-        for offset in 0.. {
+        for offset in 0..i64::MAX {
             produce(&admin, &at, offset, "key", &[b'x'; 1_000]).await;
             admin
                 .alter_committed_offsets("billing", &BTreeMap::from([(at.clone(), Offset(offset))]))

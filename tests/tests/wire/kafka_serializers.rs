@@ -93,5 +93,5 @@ fn hex(bytes: &[u8]) -> String {
 
 fn unhex(hex: &str) -> Vec<u8> {
     let digits: Vec<u8> = hex.chars().map(|c| u8::try_from(c.to_digit(16).unwrap()).unwrap()).collect();
-    digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect()
 }

@@ -141,7 +141,7 @@ impl<'a, S: Shard> ShardTask<'a, S> {
         let patience = self.loading_since.map(|since| since + LOADING_PATIENCE);
         let patience = patience.filter(|end| *end > Instant::now());
         let own = match &self.phase {
-            Phase::Resting { not_before, .. } => Some(*not_before).filter(|_| self.has_more()),
+            Phase::Resting { not_before, .. } => self.has_more().then_some(*not_before),
             Phase::Reading(_) => None,
             Phase::Active(active) => active.next_wakeup().map(|at| self.host.clock.instant(at)),
         };

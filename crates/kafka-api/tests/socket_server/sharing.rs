@@ -27,7 +27,7 @@ impl ProtocolRouter for FirstByte {
         let kept = self.kept.clone();
         Box::pin(async move {
             let mut first = [0; 1];
-            let is_kafka = socket.peek(&mut first).await.is_ok_and(|_| first != [b'P']);
+            let is_kafka = socket.peek(&mut first).await.is_ok_and(|_| first != *b"P");
             if !is_kafka {
                 kept.fetch_add(1, Ordering::Relaxed);
             }

@@ -368,7 +368,7 @@ impl FlushQueue {
                 state.flushes_log_starts = true;
                 let logs = std::mem::take(&mut state.log_starts);
                 let due = MutexGuard::unlocked(&mut state, || flush_requested_starts(logs));
-                state.log_starts_due = Some(due).filter(|_| !state.log_starts.is_empty());
+                state.log_starts_due = (!state.log_starts.is_empty()).then_some(due);
                 state.flushes_log_starts = false;
             }
             if let Some((journal, frames)) = state.old_frames.take() {

@@ -180,15 +180,11 @@ impl World {
                     .iter()
                     .flat_map(|topic| &topic.partitions)
                     .for_each(|asked| *session = asked.clone());
-                copier.on_fetched(
-                    now,
-                    broker,
-                    Some(self.fetch(session)).filter(|_| !is_lost).ok_or_else(lost),
-                );
+                copier.on_fetched(now, broker, (!is_lost).then_some(self.fetch(session)).ok_or_else(lost));
             }
             Job::Append(job) => {
                 let outcomes: Vec<_> = job.appends.iter().map(|append| self.append(append)).collect();
-                copier.on_appended(now, job, Some(outcomes).filter(|_| !is_lost).ok_or_else(lost));
+                copier.on_appended(now, job, (!is_lost).then_some(outcomes).ok_or_else(lost));
             }
             Job::Warn(..) | Job::Failed(..) => {}
         }

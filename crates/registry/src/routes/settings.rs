@@ -22,7 +22,7 @@ async fn scope(call: &Call, method: &str, segment: Option<&str>) -> Result<Name,
         _ => return Err(method_not_allowed()),
     };
     let scope = call.name(segment.unwrap_or_default());
-    call.caller.require(operation, Some(scope.as_str()).filter(|_| !scope.is_context())).await?;
+    call.caller.require(operation, (!scope.is_context()).then_some(scope.as_str())).await?;
     Ok(scope)
 }
 
@@ -86,7 +86,7 @@ pub(super) async fn mode(call: &Call, method: &str, segment: Option<&str>) -> Re
             if mode == Mode::Import && !force {
                 // Without `force`, this mode removes the soft-deleted versions.
                 call.caller
-                    .require(Operation::Delete, Some(scope.as_str()).filter(|_| !scope.is_context()))
+                    .require(Operation::Delete, (!scope.is_context()).then_some(scope.as_str()))
                     .await?;
             }
             call.store.write(move |state| state.set_mode(&scope, mode, force)).await?;

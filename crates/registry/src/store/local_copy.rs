@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_protocol::Uuid;
 use klamm_record::{BatchError, Batches};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard, RecursiveRwLockWriteGuard};
 
 use super::partition::Leader;
 use crate::state::{GivenIds, Record, State};
@@ -52,21 +52,29 @@ struct Watched {
 
 #[derive(Default)]
 pub(super) struct LocalCopy {
-    contents: RwLock<Contents>,
+    contents: RecursiveRwLock<Contents>,
+    /// A writer holds this while it waits for `contents`, whose lock lets readers overtake it.
+    turnstile: Mutex<()>,
     /// This lock is taken after that of `contents`.
     watched: Mutex<Watched>,
     is_loaded: AtomicBool,
 }
 
 impl LocalCopy {
-    pub(super) fn read(&self) -> RwLockReadGuard<'_, Contents> {
+    pub(super) fn read(&self) -> RecursiveRwLockReadGuard<'_, Contents> {
+        drop(self.turnstile.lock());
         self.contents.read()
+    }
+
+    fn write(&self) -> RecursiveRwLockWriteGuard<'_, Contents> {
+        let _turn = self.turnstile.lock();
+        self.contents.write()
     }
 
     /// Takes the read lock without blocking, for short reads. It overtakes a waiting writer, since that
     /// writer may be waiting for a long decision which holds the read lock.
-    pub(super) fn try_read(&self) -> Option<RwLockReadGuard<'_, Contents>> {
-        self.contents.try_read_recursive()
+    pub(super) fn try_read(&self) -> Option<RecursiveRwLockReadGuard<'_, Contents>> {
+        self.contents.try_read()
     }
 
     /// Whether the topic has been read to its end since the last [`Self::clear`].
@@ -81,7 +89,7 @@ impl LocalCopy {
     /// Forgets all records, so that the topic is read from its start.
     pub(super) fn clear(&self) {
         self.is_loaded.store(false, Ordering::Release);
-        let mut contents = self.contents.write();
+        let mut contents = self.write();
         *contents = Contents { state: contents.state.emptied(), ..Contents::default() };
         *self.watched.lock() = Watched::default();
     }
@@ -89,17 +97,17 @@ impl LocalCopy {
     /// Tells the state the highest schema ids that the cluster remembers, so that it assigns only higher
     /// ones.
     pub(super) fn note_given(&self, given: GivenIds) {
-        self.contents.write().state.note_given(given);
+        self.write().state.note_given(given);
     }
 
     pub(super) fn set_end(&self, end: LogEnd) {
-        self.contents.write().end = end;
+        self.write().end = end;
     }
 
     /// Keeps the next `count` records for [`Self::take_watched`]. Returns `false` if the copy no longer ends
     /// at `end`.
     pub(super) fn watch(&self, end: &LogEnd, count: usize) -> bool {
-        let contents = self.contents.read();
+        let contents = self.read();
         let is_unchanged = contents.end.is_at(end);
         if is_unchanged {
             let offsets = end.offset..end.offset.saturating_add_unsigned(count as u64);
@@ -124,7 +132,7 @@ impl LocalCopy {
             };
             batch.verify_crc()?;
             let mut records = batch.records(BATCH_BYTES_MAX)?;
-            let mut contents = self.contents.write();
+            let mut contents = self.write();
             let mut watched = self.watched.lock();
             while let Some(record) = records.next_record()? {
                 let offset = record.offset.0;
@@ -149,5 +157,28 @@ impl LocalCopy {
             contents.end.offset = contents.end.offset.max(batch.next_offset().0);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn only_short_reads_overtake_a_waiting_writer() {
+        let copy = LocalCopy::default();
+        thread::scope(|scope| {
+            let long_read = copy.read();
+            scope.spawn(|| copy.set_end(LogEnd { offset: 7, leader: None }));
+            while !copy.turnstile.is_locked() {
+                thread::yield_now();
+            }
+            let later_read = scope.spawn(|| copy.read().end.offset);
+            assert_eq!(copy.try_read().unwrap().end.offset, 0);
+            drop(long_read);
+            assert_eq!(later_read.join().unwrap(), 7);
+        });
     }
 }

@@ -35,7 +35,8 @@ impl Pending {
             return;
         }
         if self.samples.len() == SAMPLES_MAX {
-            self.samples = self.samples.chunks_exact(2).map(|pair| (pair[1].0, pair[0].1)).collect();
+            self.samples =
+                self.samples.as_chunks().0.iter().map(|[first, second]| (second.0, first.1)).collect();
         }
         let waited_ms = if is_first { waited_before_start(view) } else { 0 };
         self.samples.push((end, view.now.plus_millis(-waited_ms)));

@@ -160,7 +160,7 @@ impl Walk<'_> {
                 ChunkSlice::Nothing { end, last_empty } => {
                     // A reader that has to wait for the next chunk starts over, and then needs this chunk
                     // again.
-                    chunk.pin(Some(FIRST_READ_PIN).filter(|_| last_empty.is_some()));
+                    chunk.pin(last_empty.is_some().then_some(FIRST_READ_PIN));
                     hidden = last_empty.map(|base| base.max(start)).or(hidden);
                     // No progress means that the segment has no more batches, so continue after it.
                     selection.offsets.start =

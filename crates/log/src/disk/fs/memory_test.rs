@@ -51,7 +51,7 @@ fn what_is_synced_survives_every_plan() {
 #[test]
 fn any_subset_of_the_writes_of_a_file_may_survive() {
     let (fs, file) = disk_with(b"..");
-    for (i, byte) in [b'x', b'y', b'z'].into_iter().enumerate() {
+    for (i, byte) in (*b"xyz").into_iter().enumerate() {
         file.write_at(&[byte], 2 + i as u64).unwrap();
     }
     let found: Vec<_> = (0..8).map(|mask| read(&cut(&fs, &CrashPlan::masked(mask)), "a").unwrap()).collect();

@@ -117,7 +117,7 @@ impl IndexEntry for AbortedTxn {
         if i16::from_be_bytes(*version) < Self::VERSION {
             return None;
         }
-        let mut fields = rest.chunks_exact(8).filter_map(<[u8]>::first_chunk).map(|f| i64::from_be_bytes(*f));
+        let mut fields = rest.as_chunks().0.iter().map(|f| i64::from_be_bytes(*f));
         let mut next = || fields.next();
         let entry = Self {
             producer_id: ProducerId(next()?),

@@ -17,7 +17,7 @@ pub(super) fn disguised(name: &[u8]) -> String {
 /// Decodes a name that `disguised` has encoded.
 fn reveal(name: &mut String) {
     let halves: Vec<_> = name.bytes().skip(1).map(|letter| letter.wrapping_sub(b'a')).collect();
-    let bytes: Vec<_> = halves.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect();
+    let bytes: Vec<_> = halves.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect();
     *name = String::from_utf8_lossy(&bytes).into_owned();
 }
 

@@ -149,8 +149,8 @@ async fn write(side: &Side, topic: &str, records: u64, codec: Codec) -> anyhow::
     let mut last = None;
     for number in 0..records {
         let mut value = vec![b'v'; RECORD_LEN];
-        for bytes in value[..RECORD_LEN / 2].chunks_exact_mut(8) {
-            bytes.copy_from_slice(&random.next_u64().to_le_bytes());
+        for bytes in value[..RECORD_LEN / 2].as_chunks_mut().0 {
+            *bytes = random.next_u64().to_le_bytes();
         }
         let key = Some(Bytes::from((number % keys).to_be_bytes().to_vec()));
         let record = OwnedRecord { timestamp: Timestamp(0), key, value: Some(value.into()), headers: vec![] };

@@ -111,7 +111,7 @@ fn maybe_damage(world: &mut World, victim: BrokerId, log: &Log) {
 
 /// Scrubs the log once the faults are over. Returns `false` if that fails.
 fn scrub(world: &World, log: &Log) -> bool {
-    let mut next = Some(Offset::ZERO).filter(|_| world.healing && world.damage.is_outstanding);
+    let mut next = (world.healing && world.damage.is_outstanding).then_some(Offset::ZERO);
     while let Some(from) = next {
         let Ok(after) = log.scrub(from, Timestamp(i64::MAX), &mut ()) else { return false };
         next = after;
