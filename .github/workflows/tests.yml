@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 100
     # The tests need root on Debian 12, and make namespaces and mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4
@@ -28,7 +28,7 @@ jobs:
         with:
           path: ~/.cache/klamm-tests
           key: >-
-            tests-${{ hashFiles('rust-toolchain.toml', 'Cargo.lock', 'Cargo.toml', 'tests/**/go.sum',
+            tests-${{ hashFiles('rust-toolchain.toml', '.python-version', 'Cargo.lock', 'Cargo.toml', 'tests/**/go.sum',
             'tests/**/package-lock.json', 'tests/**/pom*.xml', 'tests/**/requirements.txt') }}
           restore-keys: tests-
       - run: .ci/run

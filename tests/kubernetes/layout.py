@@ -6,9 +6,6 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 HERE = Path(__file__).resolve().parent
 WORKSPACE = HERE.parent.parent
@@ -45,7 +42,7 @@ class Tools:
     directory: Path
 
     @staticmethod
-    def find() -> "Tools":
+    def find() -> Tools:
         caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
         tools = Tools(Path(os.environ.get("KLAMM_TOOLS", caches / "klamm-tests/tools")).resolve())
         for needed in (tools.conda / "bin/kubelet", tools.debian / "usr/bin/containerd", tools.base_image):
@@ -81,7 +78,7 @@ def run(*command: str | Path, stdin: str = "") -> str:
     return done.stdout
 
 
-def wait_for(what: str, attempt: Callable[[], T]) -> T:
+def wait_for[T](what: str, attempt: Callable[[], T]) -> T:
     """Repeats `attempt` until it raises no `Failure`, and returns its result."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while True:

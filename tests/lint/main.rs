@@ -9,7 +9,7 @@ use klamm_tests::tools::{self, NodePackages, PythonEnvironment};
 
 #[test]
 fn python_passes_ruff_and_mypy() {
-    let python = PythonEnvironment::with("lint", &["ruff==0.17.8", "mypy==2.5.0"]);
+    let python = PythonEnvironment::with("lint", &["ruff==0.17.9", "mypy==2.5.0"]);
     let Some(python) = skip::unless("python_passes_ruff_and_mypy", python) else { return };
     let ruff = ["-m", "ruff", "check", "--no-cache", "--config", "tests/lint/ruff.toml"];
     check(python.command().args(ruff), "*.py");
@@ -41,7 +41,7 @@ fn workflows_pass_actionlint() {
 fn the_helm_chart_passes_its_checks() {
     let test = "the_helm_chart_passes_its_checks";
     let Some(helm) = skip::unless(test, tools::conda_program("kubernetes-helm", "4.2.0")) else { return };
-    let Some(python) = skip::unless(test, PythonEnvironment::with("yaml", &["pyyaml==6.0.3"])) else {
+    let Some(python) = skip::unless(test, PythonEnvironment::with("yaml", &["pyyaml==6.0.5"])) else {
         return;
     };
     let mut checks = python.command();

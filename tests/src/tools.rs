@@ -93,38 +93,31 @@ fn is_executable(file: &Path) -> bool {
     file.is_file()
 }
 
-/// Finds Python 3.9 or later.
+/// Finds Python 3.14 or later. Returns the interpreter itself, since what a version manager's shim runs depends on the
+/// working directory.
 pub fn python3() -> Result<PathBuf, ToolError> {
-    let python = on_path("python3")?;
-    let version = version_of(Command::new(&python).arg("--version"));
-    at_least(&version, &[3, 9]).then_some(python).ok_or_else(|| too_old("python3", "3.9", version))
+    let python = recent("python3", "--version", &[3, 14])?;
+    Ok(answer_of(Command::new(python).args(["-c", "import sys; print(sys.executable)"])).into())
 }
 
-/// Finds a Java runtime of at least the `major` version (17 for Kafka 4).
-pub fn java(major: u32) -> Result<PathBuf, ToolError> {
-    let java = on_path("java")?;
-    let version = version_of(Command::new(&java).arg("-version"));
-    at_least(&version, &[major]).then_some(java).ok_or_else(|| too_old("java", &major.to_string(), version))
+/// Finds Java 25 or later.
+pub fn java() -> Result<PathBuf, ToolError> {
+    recent("java", "-version", &[25])
 }
 
-/// Finds Go of at least this version.
-pub fn go(major: u32, minor: u32) -> Result<PathBuf, ToolError> {
-    let go = on_path("go")?;
-    let version = version_of(Command::new(&go).arg("version"));
-    let required = format!("{major}.{minor}");
-    at_least(&version, &[major, minor]).then_some(go).ok_or_else(|| too_old("go", &required, version))
+/// Finds Go 1.27 or later.
+pub fn go() -> Result<PathBuf, ToolError> {
+    recent("go", "version", &[1, 27])
 }
 
-/// Finds Node of at least the `major` version.
-pub fn node(major: u32) -> Result<PathBuf, ToolError> {
-    let node = on_path("node")?;
-    let version = version_of(Command::new(&node).arg("--version"));
-    at_least(&version, &[major]).then_some(node).ok_or_else(|| too_old("node", &major.to_string(), version))
+/// Finds Node 26 or later.
+pub fn node() -> Result<PathBuf, ToolError> {
+    recent("node", "--version", &[26])
 }
 
-/// Finds Maven.
+/// Finds Maven 3.10 or later.
 pub fn mvn() -> Result<PathBuf, ToolError> {
-    on_path("mvn")
+    recent("mvn", "--version", &[3, 10])
 }
 
 /// Installs Protobuf's compiler.
@@ -155,12 +148,19 @@ fn runtime_id(program: &Path) -> String {
     program.canonicalize().as_deref().unwrap_or(program).display().to_string()
 }
 
-fn too_old(tool: &str, required: &str, found: String) -> ToolError {
-    ToolError::TooOld { tool: tool.to_owned(), required: required.to_owned(), found }
+/// Finds `tool`, if the version that it prints for `argument` is at least `required`.
+fn recent(tool: &str, argument: &str, required: &[u32]) -> Result<PathBuf, ToolError> {
+    let program = on_path(tool)?;
+    let found = answer_of(Command::new(&program).arg(argument));
+    if at_least(&found, required) {
+        return Ok(program);
+    }
+    let required = required.iter().map(u32::to_string).collect::<Vec<_>>().join(".");
+    Err(ToolError::TooOld { tool: tool.to_owned(), required, found })
 }
 
-/// The first line that a version command prints, on either stream; empty if it fails.
-fn version_of(command: &mut Command) -> String {
+/// The first line that a command prints, on either stream; empty if it fails.
+fn answer_of(command: &mut Command) -> String {
     run_to_end(command, VERSION_TIME_MAX)
         .map_or_else(|_| String::new(), |output| first_line(&output).to_owned())
 }

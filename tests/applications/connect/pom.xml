@@ -1,12 +1,12 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka Connect with its file connector, of which Maven Central has no newer version, and a logger for their messages. -->
+<!-- Kafka Connect with its file connector, and a logger for their messages. The sink of Apache Iceberg fails on 4.4. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>klamm.tests</groupId>
   <artifactId>connect</artifactId>
   <version>1</version>
   <properties>
-    <kafka.version>4.3.1</kafka.version>
+    <kafka.version>4.3.2</kafka.version>
   </properties>
   <dependencies>
     <dependency>

@@ -6,7 +6,7 @@
   <artifactId>flink</artifactId>
   <version>1</version>
   <properties>
-    <flink.version>2.2.0</flink.version>
+    <flink.version>2.2.1</flink.version>
   </properties>
   <dependencies>
     <dependency>

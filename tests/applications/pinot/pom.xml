@@ -6,7 +6,7 @@
   <artifactId>pinot</artifactId>
   <version>1</version>
   <properties>
-    <pinot.version>0.11.0</pinot.version>
+    <pinot.version>1.6.1</pinot.version>
   </properties>
   <dependencyManagement>
     <dependencies>
@@ -16,17 +16,6 @@
         <version>${pinot.version}</version>
         <type>pom</type>
         <scope>import</scope>
-      </dependency>
-      <!-- gRPC names these by a range, for which Maven would also ask a repository of snapshots. -->
-      <dependency>
-        <groupId>io.grpc</groupId>
-        <artifactId>grpc-api</artifactId>
-        <version>1.41.0</version>
-      </dependency>
-      <dependency>
-        <groupId>io.grpc</groupId>
-        <artifactId>grpc-core</artifactId>
-        <version>1.41.0</version>
       </dependency>
     </dependencies>
   </dependencyManagement>
@@ -48,7 +37,7 @@
     </dependency>
     <dependency>
       <groupId>org.apache.pinot</groupId>
-      <artifactId>pinot-kafka-2.0</artifactId>
+      <artifactId>pinot-kafka-3.0</artifactId>
       <version>${pinot.version}</version>
     </dependency>
     <dependency>

@@ -1,12 +1,12 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Spark SQL with Structured Streaming, and its connector for Kafka. The connector of 4.1.1 fails when it repeats a batch after a restart. -->
+<!-- Spark SQL with Structured Streaming, and its connector for Kafka. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>klamm.tests</groupId>
   <artifactId>spark</artifactId>
   <version>1</version>
   <properties>
-    <spark.version>4.1.4</spark.version>
+    <spark.version>4.3.0</spark.version>
   </properties>
   <dependencies>
     <dependency>

@@ -7,15 +7,14 @@ use std::process::Command;
 use klamm_tests::containers::Engine;
 use klamm_tests::examples;
 use klamm_tests::tools::{
-    GoProgram, Jars, JavaProgram, NodePackages, PythonEnvironment, ToolError, conda_program, directory,
-    workspace,
+    GoProgram, Jars, JavaProgram, NodePackages, PythonEnvironment, ToolError, directory, workspace,
 };
 use tempfile::TempDir;
 
 const PAGE: &str = "docs/develop/testing.md";
 const IMAGE: &str = "klamm:8.4.0";
 const PYTHON_PACKAGES: [&str; 4] =
-    ["testcontainers==4.15.0", "packaging==25.0", "pytest==8.4.2", "confluent-kafka==2.16.1"];
+    ["testcontainers==4.16.0", "packaging==26.4", "pytest==9.2.0", "confluent-kafka==2.16.2"];
 /// Without them, the modules would pull images for their own checks, or take this machine for a container.
 const VARIABLES: [(&str, &str); 5] = [
     ("TESTCONTAINERS_RYUK_DISABLED", "true"),
@@ -54,9 +53,7 @@ impl Modules {
         let mut python = PythonEnvironment::with("testcontainers", &PYTHON_PACKAGES)?.command();
         python.args(["-m", "pytest"]);
 
-        // The module asks for a newer Node than most machines have.
-        let newer = conda_program("nodejs", "26.10.0")?.with_file_name("node");
-        let mut node = NodePackages::of_lock("testcontainers", &pinned.join("node"))?.run_by(newer).command();
+        let mut node = NodePackages::of_lock("testcontainers", &pinned.join("node"))?.command();
         node.args(["--test", "--test-timeout=300000"]);
         let examples = vec![
             ("Java", java, " 2 tests successful"),

@@ -1,6 +1,3 @@
-import com.fasterxml.jackson.databind.DeserializationFeature;
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.DescriptorProtos.FileDescriptorProto;
 import com.google.protobuf.Descriptors.Descriptor;
@@ -12,9 +9,8 @@ import com.google.protobuf.FieldMaskProto;
 import com.google.protobuf.Message;
 import com.google.protobuf.StructProto;
 import com.google.protobuf.TimestampProto;
-import com.networknt.schema.JsonSchema;
-import com.networknt.schema.JsonSchemaFactory;
-import com.networknt.schema.SpecVersion;
+import com.networknt.schema.SchemaRegistry;
+import com.networknt.schema.SpecificationVersion;
 import java.io.ByteArrayOutputStream;
 import java.math.BigDecimal;
 import java.math.BigInteger;
@@ -38,6 +34,9 @@ import org.apache.avro.io.BinaryDecoder;
 import org.apache.avro.io.BinaryEncoder;
 import org.apache.avro.io.DecoderFactory;
 import org.apache.avro.io.EncoderFactory;
+import tools.jackson.databind.DeserializationFeature;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.json.JsonMapper;
 
 /**
  * Values FORMAT FILE reads each value of each line with Java's library, and writes it again.
@@ -45,8 +44,9 @@ import org.apache.avro.io.EncoderFactory;
  */
 public class Values {
     private static final HexFormat HEX = HexFormat.of();
-    private static final ObjectMapper JSON = new ObjectMapper()
-            .enable(DeserializationFeature.FAIL_ON_TRAILING_TOKENS, DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS);
+    private static final JsonMapper JSON = JsonMapper.builder()
+            .enable(DeserializationFeature.FAIL_ON_TRAILING_TOKENS, DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
+            .build();
 
     /** Throws if the library cannot read the data. */
     private interface Reader {
@@ -62,7 +62,7 @@ public class Values {
         }
         for (String line : Files.readAllLines(Path.of(arguments[1]))) {
             JsonNode values = JSON.readTree(line);
-            String schema = values.get("schema").asText();
+            String schema = values.get("schema").asString();
             Reader reader = switch (arguments[0]) {
                 case "avro" -> avro(schema);
                 case "protobuf" -> protobuf(schema);
@@ -71,7 +71,7 @@ public class Values {
             List<Reading> readings = new ArrayList<>();
             for (JsonNode data : values.get("data")) {
                 try {
-                    readings.add(reader.read(HEX.parseHex(data.asText())));
+                    readings.add(reader.read(HEX.parseHex(data.asString())));
                 } catch (Exception unreadable) {
                     readings.add(null);
                 }
@@ -174,7 +174,7 @@ public class Values {
     }
 
     private static Reader json(String text) {
-        JsonSchema schema = JsonSchemaFactory.getInstance(SpecVersion.VersionFlag.V7).getSchema(text);
+        var schema = SchemaRegistry.withDefaultDialect(SpecificationVersion.DRAFT_7).getSchema(text);
         return data -> {
             JsonNode value = JSON.readTree(data);
             boolean isValid = !value.isMissingNode() && schema.validate(value).isEmpty();

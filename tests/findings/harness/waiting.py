@@ -2,12 +2,9 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def wait_for(what: str, look: Callable[[], T | None], seconds: float = 120) -> T:
+def wait_for[T](what: str, look: Callable[[], T | None], seconds: float = 120) -> T:
     """Calls `look` until its result is true, and returns that. A failed assertion in it means "not yet"."""
     deadline = time.monotonic() + seconds
     pause = 0.1

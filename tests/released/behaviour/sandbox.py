@@ -11,11 +11,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from .steps import SETUP, Sessions, Step
-
-T = TypeVar("T")
 
 PACKAGE = Path(__file__).resolve().parent
 # Sessions spend much of their time waiting.
@@ -41,7 +39,7 @@ class Build:
         return links
 
 
-def run_sessions(build: Build, sessions: Sessions, only: list[str], work: Callable[[list[Step]], T]) -> dict[str, T]:
+def run_sessions[T](build: Build, sessions: Sessions, only: list[str], work: Callable[[list[Step]], T]) -> dict[str, T]:
     """Calls `work` with the setup and the steps of each session, in a sandbox."""
     names = only or [name for name in sessions if name != SETUP]
     if not names or set(names) - sessions.keys():
@@ -51,7 +49,7 @@ def run_sessions(build: Build, sessions: Sessions, only: list[str], work: Callab
         return dict(zip(names, results, strict=True))
 
 
-def run_session(build: Build, name: str, steps: list[Step], work: Callable[[list[Step]], T]) -> T:
+def run_session[T](build: Build, name: str, steps: list[Step], work: Callable[[list[Step]], T]) -> T:
     started = time.monotonic()
     with tempfile.TemporaryDirectory() as programs, tempfile.TemporaryDirectory() as home:
         build.link(Path(programs))

@@ -74,7 +74,7 @@ impl GoProgram {
     /// `tools/go/NAME`. All programs share their caches, so the standard library is compiled once.
     ///
     /// # Errors
-    /// Without Go 1.26; if a file cannot be read, a module fetched, or the program built.
+    /// Without Go 1.27; if a file cannot be read, a module fetched, or the program built.
     pub fn build(name: &str, source: &Path) -> Result<Self, ToolError> {
         Self::compile(name, source, &["build"])
     }
@@ -85,7 +85,7 @@ impl GoProgram {
     }
 
     fn compile(name: &str, source: &Path, verb: &[&str]) -> Result<Self, ToolError> {
-        let go = go(1, 26)?;
+        let go = go()?;
         let target = directory().join("go").join(name);
         let what = format!("the Go program {name}");
         let unreadable = |error: io::Error| ToolError::NotInstalled {

@@ -12,7 +12,7 @@ use super::{ToolError, directory, on_path};
 /// How long fetching and building may take.
 const BUILD_TIME_MAX: Duration = Duration::from_secs(900);
 /// The release; the part after the plus sign is that of librdkafka.
-const RELEASE: &str = "4.10.0+2.12.1";
+const RELEASE: &str = "4.11.1+2.16.0";
 
 /// `rdkafka_performance`, with the codecs that need no library: gzip where zlib is there, snappy and lz4.
 ///

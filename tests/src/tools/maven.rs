@@ -24,9 +24,9 @@ impl Jars {
     /// this machine has not got them yet, or has them by another text of the pom.
     ///
     /// # Errors
-    /// Without Java 17 or Maven; if the pom cannot be read; if the artifacts cannot be fetched.
+    /// Without Java 25 or Maven; if the pom cannot be read; if the artifacts cannot be fetched.
     pub fn of_pom(name: &str, pom: &Path) -> Result<Self, ToolError> {
-        let java = java(17)?;
+        let java = java()?;
         let directory = directory().join("maven").join(name);
         let what = format!("the Java libraries {name}");
         let unreadable = |error: std::io::Error| ToolError::NotInstalled {
@@ -72,7 +72,7 @@ impl Jars {
 }
 
 /// Pinned like everything else; without a version Maven takes the newest there is.
-const COPY_DEPENDENCIES: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+const COPY_DEPENDENCIES: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
 
 fn fetch(maven: &Path, pom: &Path, into: &Path) -> Result<(), RunError> {
     let mut command = Command::new(maven);

@@ -25,9 +25,9 @@ impl NodePackages {
     /// scripts are not run.
     ///
     /// # Errors
-    /// Without Node 18 or npm; if the files cannot be read or the packages fetched.
+    /// Without Node 26 or npm; if the files cannot be read or the packages fetched.
     pub fn of_lock(name: &str, source: &Path) -> Result<Self, ToolError> {
-        let node = node(18)?;
+        let node = node()?;
         let target = directory().join("node").join(name);
         let what = format!("the Node packages {name}");
         let names = ["package.json", "package-lock.json"];
@@ -46,12 +46,6 @@ impl NodePackages {
             installed.map(|_| ()).map_err(|error| installation.not_installed(&error))
         })?;
         Ok(Self { node, modules: target.join("node_modules") })
-    }
-
-    /// The same packages with another Node than the machine's.
-    #[must_use]
-    pub fn run_by(self, node: PathBuf) -> Self {
-        Self { node, ..self }
     }
 
     /// A command that runs Node with these packages; add the script and its arguments.

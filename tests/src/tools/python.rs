@@ -27,7 +27,7 @@ impl PythonEnvironment {
     /// Each name must have one list of packages, so tests with different lists need different names.
     ///
     /// # Errors
-    /// Without Python 3.9 or later; if neither `venv` nor `pip` is there; if the packages cannot be fetched.
+    /// Without Python 3.14 or later; if neither `venv` nor `pip` is there; if the packages cannot be fetched.
     ///
     /// # Panics
     /// If a package is not pinned.

@@ -133,7 +133,7 @@ fn crates() -> Vec<PathBuf> {
 
 /// The directory of the sources of Go's standard library.
 fn go_sources() -> Result<PathBuf, ToolError> {
-    let output = Command::new(tools::go(1, 26)?).args(["env", "GOROOT"]).output().unwrap();
+    let output = Command::new(tools::go()?).args(["env", "GOROOT"]).output().unwrap();
     Ok(Path::new(String::from_utf8(output.stdout).unwrap().trim()).join("src"))
 }
 

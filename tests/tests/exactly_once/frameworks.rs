@@ -24,7 +24,7 @@ use super::{PATIENCE, create, three};
 const PARTITIONS: i32 = 3;
 /// The nodes that are killed, in this order, before the job is killed and again after it.
 const VICTIMS: [u16; 3] = [1, 2, 3];
-/// What both frameworks need of Java 17; their own scripts pass it. The address keeps Spark from looking for another.
+/// What both frameworks need of Java; their own scripts pass it. The address keeps Spark from looking for another.
 pub(crate) const ENVIRONMENT: [(&str, &str); 2] = [
     (
         "JDK_JAVA_OPTIONS",

@@ -12,8 +12,8 @@ use crate::manual::pages::Page;
 
 /// The tests of the registry install the same packages under the same name.
 const PYTHON_PACKAGES: [&str; 4] = [
-    "confluent-kafka[avro,json,protobuf]==2.16.1",
-    "fastavro==1.14.0",
+    "confluent-kafka[avro,json,protobuf]==2.16.2",
+    "fastavro==1.16.0",
     "jsonschema==4.26.0",
     "protobuf==7.37.1",
 ];
@@ -39,7 +39,7 @@ pub(crate) fn pyiceberg() -> Result<PythonEnvironment, ToolError> {
 /// The jars are in `lib`, where the manual's Maven command puts them.
 fn java(name: &str, pom: &str, home: &Path) -> Result<Command, ToolError> {
     symlink(Jars::of_pom(name, &workspace().join(pom))?.directory(), home.join("lib")).unwrap();
-    let mut command = Command::new(tools::java(17)?);
+    let mut command = Command::new(tools::java()?);
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
     Ok(command)
 }

@@ -11,7 +11,7 @@ use crate::manual::walkthrough::Walkthrough;
 const BATCH: usize = 500;
 /// Small segments make Pinot start new consumers while a node is down.
 const SMALL_SEGMENTS: (&str, &str) = (r#"rows": "100000""#, r#"rows": "600""#);
-/// What Pinot needs of Java 17.
+/// What Pinot needs of Java.
 const JAVA_OPTIONS: &str = "--add-opens=java.base/java.lang=ALL-UNNAMED --add-opens=java.base/java.nio=ALL-UNNAMED \
                             --add-opens=java.base/sun.nio.ch=ALL-UNNAMED";
 

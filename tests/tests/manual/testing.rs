@@ -8,7 +8,7 @@ use klamm_tests::{examples, skip};
 
 #[test]
 fn the_fixture_for_pytest_serves_a_test_and_leaves_nothing() {
-    let python = PythonEnvironment::with("pytest", &["pytest==8.4.2", "confluent-kafka==2.16.1"]);
+    let python = PythonEnvironment::with("pytest", &["pytest==9.2.0", "confluent-kafka==2.16.2"]);
     let Some(python) = skip::unless("the_fixture_for_pytest_serves_a_test_and_leaves_nothing", python) else {
         return;
     };

@@ -19,8 +19,8 @@ type Driver = Box<dyn Fn() -> Command>;
 
 pub(crate) fn python() -> Result<PythonEnvironment, ToolError> {
     let packages = [
-        "confluent-kafka[avro,json,protobuf]==2.16.1",
-        "fastavro==1.14.0",
+        "confluent-kafka[avro,json,protobuf]==2.16.2",
+        "fastavro==1.16.0",
         "jsonschema==4.26.0",
         "protobuf==7.37.1",
     ];

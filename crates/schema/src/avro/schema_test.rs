@@ -56,6 +56,13 @@ fn schemas_as_people_save_them_have_one_text() {
     }
 }
 
+/// Java's Avro accepts this up to 1.12.1, so producers have registered such schemas.
+#[test]
+fn a_name_in_an_object_is_accepted_and_loses_its_properties() {
+    let schema = parse(&record("R", &field("a", r#"{"type":"R","p":1}"#)));
+    assert_eq!(schema.text(), record("R", &field("a", r#""R""#)));
+}
+
 #[test]
 fn normalizing_sorts_properties_aliases_and_defaults() {
     let text = r#"{"type":"record","name":"R","doc":"","z":{"b":1,"a":2},"a":0,"aliases":["Y","X"],"fields":[

@@ -55,7 +55,7 @@ impl Tool {
             Self::Perf => return Ok(None),
             Self::Librdkafka => {
                 let mut python =
-                    PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.1"])?.command();
+                    PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])?.command();
                 python.arg(clients.join("python/ordinary_runs.py"));
                 python
             }

@@ -11,7 +11,7 @@ use crate::command;
 use crate::foreign_tools;
 use crate::workspace::Workspace;
 
-const ZIG: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.17.1"];
+const ZIG: [&str; 2] = ["cargo-zigbuild==0.25.1", "ziglang==0.17.1"];
 const EMULATOR: [&str; 3] = ["qemu-user-static", "libc6-arm64-cross", "libgcc-s1-arm64-cross"];
 
 /// The command line of `cross`.

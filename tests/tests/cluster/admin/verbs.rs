@@ -162,7 +162,7 @@ os._exit(producer.flush(120))
 #[tokio::test]
 async fn an_open_transaction_is_explained_and_aborted() {
     let python = tokio::task::spawn_blocking(|| {
-        tools::PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.1"])
+        tools::PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])
     });
     let test = "an_open_transaction_is_explained_and_aborted";
     let Some(python) = skip::unless(test, python.await.unwrap()) else { return };

@@ -57,7 +57,7 @@ impl Producers {
 
 async fn python(test: &str) -> Option<tools::PythonEnvironment> {
     let python = tokio::task::spawn_blocking(|| {
-        tools::PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.1"])
+        tools::PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])
     });
     skip::unless(test, python.await.unwrap())
 }

@@ -79,7 +79,7 @@ async fn people_sign_on_with_oauth2_proxy_and_keycloak() {
 }
 
 async fn start_keycloak(archive: &Jars, home: &Path, port: u16, proxy: &str) -> Child {
-    let archive = archive.directory().join("keycloak-quarkus-dist-26.5.6.tar.gz");
+    let archive = archive.directory().join("keycloak-quarkus-dist-26.7.3.tar.gz");
     let mut unpack = Command::new("tar");
     unpack.args(["--strip-components=1", "-xzf"]).arg(archive).current_dir(home);
     assert!(unpack.status().await.unwrap().success());

@@ -18,7 +18,7 @@ use crate::registry::terminal::{Terminal, registry_url};
 const TEST: &str = "producers_are_checked_with_all_formats_strategies_and_codecs";
 const PACKAGES: [&str; 4] = [
     "confluent-kafka[avro,json,protobuf]==2.16.2",
-    "fastavro==1.14.0",
+    "fastavro==1.16.0",
     "jsonschema==4.26.0",
     "protobuf==7.37.1",
 ];

@@ -6,13 +6,14 @@ use super::Finding;
 use super::tracked::TrackedFile;
 
 /// The required entries at the top level.
-const ALLOWED: [&str; 19] = [
+const ALLOWED: [&str; 20] = [
     ".cargo",
     ".ci",
     ".config",
     ".gitattributes",
     ".github",
     ".gitignore",
+    ".python-version",
     "Cargo.lock",
     "Cargo.toml",
     "LICENSE",
