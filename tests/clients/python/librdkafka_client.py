@@ -38,8 +38,9 @@ class Client:
         self.reader = None
 
     def create(self, topic, partitions, replication):
-        admin = AdminClient(self.settings)
-        admin.create_topics([NewTopic(topic, partitions, replication)])[topic].result(PATIENCE_S)
+        # Python can hang on exit if a client that is still open runs a callback.
+        with AdminClient(self.settings) as admin:
+            admin.create_topics([NewTopic(topic, partitions, replication)])[topic].result(PATIENCE_S)
 
     def produce(self, case, records):
         producer = Producer({
