@@ -52,7 +52,8 @@ class Node:
 
     def java(self, *arguments, level="error"):
         logger = f"-Dorg.slf4j.simpleLogger.defaultLogLevel={level}"
-        return ["java", "-XX:TieredStopAtLevel=1", logger, "-cp", f"{self.libs}/*", *arguments]
+        no_warnings = ["--sun-misc-unsafe-memory-access=allow", "--enable-native-access=ALL-UNNAMED"]
+        return ["java", "-XX:TieredStopAtLevel=1", *no_warnings, logger, "-cp", f"{self.libs}/*", *arguments]
 
     def run(self, *arguments, errors=False):
         """What a Java program prints; with `errors` followed by what it has to complain of."""

@@ -11,6 +11,9 @@ use super::{ToolError, directory, java, mvn};
 
 /// How long the artifacts may take to arrive.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(900);
+/// Without these, Java warns about Kafka's libraries on standard error, where tests look for a tool's complaints.
+const NO_WARNINGS: [&str; 2] =
+    ["--sun-misc-unsafe-memory-access=allow", "--enable-native-access=ALL-UNNAMED"];
 
 /// A directory of jars, and the Java that runs them.
 #[derive(Clone, Debug)]
@@ -66,7 +69,7 @@ impl Jars {
     /// Like [`command`](Self::command), with JVM options such as `-Xmx256m` or `-Dname=value`.
     pub fn command_with(&self, machine_options: &[&str], main_class: &str) -> Command {
         let mut command = Command::new(&self.java);
-        command.args(machine_options).arg("-cp").arg(self.class_path()).arg(main_class);
+        command.args(NO_WARNINGS).args(machine_options).arg("-cp").arg(self.class_path()).arg(main_class);
         command
     }
 }

@@ -31,13 +31,7 @@ impl KafkaTools {
     pub(crate) fn dump(&self, options: &[&str], files: &[PathBuf]) -> Dump {
         let names: Vec<_> = files.iter().map(|file| file.to_str().expect("a path in UTF-8")).collect();
         let quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
-        // Without the first two, Java warns about Kafka's libraries on standard error, where the tool complains.
-        let machine_options = [
-            "--sun-misc-unsafe-memory-access=allow",
-            "--enable-native-access=ALL-UNNAMED",
-            "-XX:TieredStopAtLevel=1",
-            quiet,
-        ];
+        let machine_options = ["-XX:TieredStopAtLevel=1", quiet];
         let mut command = self.jars.command_with(&machine_options, "org.apache.kafka.tools.DumpLogSegments");
         command.args(options).arg("--files").arg(names.join(","));
         // Its findings go to the error output, all but one kind.

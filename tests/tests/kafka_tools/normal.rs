@@ -51,7 +51,7 @@ impl Normal {
             // The id of the static member is its instance id and a random part.
             "ConsumerGroupCommand" => mask_after(&mask_coordinator(&line), " static-", "ID", |c| c != ' '),
             "ShareGroupCommand" => mask_coordinator(&line),
-            "VerifiableProducer" => mask_after(&line, "\"avg_throughput\":", "N", |c| c != ','),
+            "VerifiableProducer" => sort_fields(&mask_after(&line, "\"avg_throughput\":", "N", |c| c != ',')),
             "ProducerPerformance" | "ConsumerPerformance" => mask_speeds(&line),
             "BrokerApiVersionsCommand" => line.trim_end_matches(',').to_owned(),
             _ => line,
@@ -70,6 +70,13 @@ fn sort_rows(lines: &mut [String]) {
     } else if lines.iter().all(|line| !line.is_empty() && !line.contains(' ')) {
         lines.sort();
     }
+}
+
+/// Sorts the fields of a flat JSON object. The tool prints them in the order of Java's reflection, which is not specified.
+fn sort_fields(line: &str) -> String {
+    let mut fields: Vec<_> = line.trim_matches(['{', '}']).split(',').collect();
+    fields.sort_unstable();
+    format!("{{{}}}", fields.join(","))
 }
 
 /// Whether the line is part of a stack trace.
