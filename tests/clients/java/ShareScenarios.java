@@ -181,9 +181,12 @@ public final class ShareScenarios {
         try (var slow = consumer(); var rival = consumer()) {
             var record = next(slow);
             var again = next(rival);
-            check(2, count(again));
             slow.acknowledge(record, ACCEPT);
             check(InvalidRecordStateException.class, failure(slow).orElseThrow().getClass());
+            if (count(again) != 2) {
+                // The slow member had begun another fetch, and got the second delivery itself.
+                check(List.of(2, 3), List.of(count(next(slow)), count(again)));
+            }
         }
     }
 
