@@ -24,8 +24,8 @@ const ARENA_OBJECT_MAX_KIB: c_long = 2 << 20;
 /// Makes freed memory return to the system after a second, and a buffer of more than 1/256 of the memory limit at once.
 /// Must be called before other threads start.
 ///
-/// Large messages of varying sizes rarely fit into each other's gaps. With mimalloc's own delay of four seconds, the
-/// process would hold much more than its memory budget counts.
+/// mimalloc's own delay is four seconds. Even within one, large messages of varying sizes rarely fit into each other's
+/// gaps, so the process would hold much more than its memory budget counts.
 pub(crate) fn return_early() {
     set_default(mi_option_arena_purge_mult, 1);
     let limit = klamm_os::ResourceLimits::of_process().memory_bytes;
@@ -59,6 +59,7 @@ mod tests {
 
     #[test]
     fn freed_memory_is_kept_for_a_second() {
+        assert_eq!(mimalloc::option_get(mi_option_arena_max_object_size), ARENA_OBJECT_MAX_KIB);
         return_early();
         let delay_ms = mimalloc::option_get(mimalloc::sys::mi_option_purge_delay);
         assert_eq!(delay_ms * mimalloc::option_get(mi_option_arena_purge_mult), 1000);
