@@ -20,6 +20,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 PATIENCE_S = 60
 # An empty partition's fetch holds up the next partition's on the same connection for as long.
 WAIT_MS = 20
+# Well below the copy jobs' transaction timeout.
+IDLE_MS = 3000
 
 
 class Client:
@@ -153,9 +155,10 @@ class Client:
         producer = Producer({
             **self.settings, "transactional.id": work["transactional_id"], "linger.ms": 0,
             "transaction.timeout.ms": work["transaction_ms"], "reconnect.backoff.max.ms": 500,
-            # A producer that starts over from its bootstrap servers forgets the group's coordinator, and then waits for it
-            # for ever: https://github.com/confluentinc/librdkafka/issues/5511.
-            "metadata.recovery.strategy": "none",
+            # The producer drops a broker when it bootstraps again, or when a metadata response omits it, as after a restart
+            # of all nodes. If that was the group's coordinator, send_offsets_to_transaction waits until any connection opens
+            # or closes, also on Apache Kafka: https://github.com/confluentinc/librdkafka/issues/5511.
+            "metadata.recovery.strategy": "none", "connections.max.idle.ms": IDLE_MS,
         })
         # Reads the job's own output, so that its transactions depend on each other.
         observer = Consumer({
