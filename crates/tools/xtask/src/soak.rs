@@ -73,7 +73,11 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
     let start = Instant::now();
     for campaign in chosen.iter().filter(|_| !options.list) {
         let before = revision()?;
-        if !options.is_due(campaign, results.status(campaign.name, &before), start.elapsed()) {
+        if !options.is_due(results.status(campaign.name, &before)) {
+            continue;
+        }
+        if !options.fits(campaign, start.elapsed()) {
+            println!("==> {}: skipped, since its {} min exceed --minutes", campaign.name, campaign.minutes);
             continue;
         }
         println!("==> {}: {} (about {} min)", campaign.name, campaign.what, campaign.minutes);
@@ -97,10 +101,13 @@ impl Options {
         (self.only.is_empty() || self.only.contains(&campaign)) && !self.skip.contains(&campaign)
     }
 
-    /// Whether a campaign runs now. One that does not fit the budget makes way for shorter ones.
-    fn is_due(&self, campaign: &Campaign, status: Status, elapsed: Duration) -> bool {
-        let fits = self.minutes.is_none_or(|all| elapsed.as_secs() + 60 * campaign.minutes <= 60 * all);
-        fits && match status {
+    /// A campaign that does not fit the budget makes way for shorter ones.
+    fn fits(&self, campaign: &Campaign, elapsed: Duration) -> bool {
+        self.minutes.is_none_or(|all| elapsed.as_secs() + 60 * campaign.minutes <= 60 * all)
+    }
+
+    fn is_due(&self, status: Status) -> bool {
+        match status {
             Status::NotRun | Status::Failed => true,
             Status::Outdated => !self.keep_outdated,
             Status::Passed => self.again,
@@ -234,7 +241,7 @@ mod tests {
         let due = |line: &str| {
             let options = Line::parse_from(line.split(' ')).options;
             [NotRun, Failed, Outdated, Passed]
-                .map(|status| options.is_due(&campaign, status, Duration::from_secs(60)))
+                .map(|status| options.is_due(status) && options.fits(&campaign, Duration::from_secs(60)))
         };
         assert_eq!(due("soak --minutes 11"), [true, true, true, false]);
         assert_eq!(due("soak --minutes 10"), [false; 4]);
