@@ -42,7 +42,7 @@ fn install() -> Result<PythonEnvironment, ToolError> {
     tools::debian_tree("slim", &[])?;
     tools::debian_files("kubernetes", &FROM_DEBIAN)?;
     tools::conda_environment("kubernetes", &FROM_CONDA)?;
-    PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])
+    PythonEnvironment::confluent_kafka()
 }
 
 /// After this, the scripts can be run by hand.

@@ -51,7 +51,10 @@ fn a_replay_detects_differences() {
 }
 
 fn transcript_python(test: &str) -> Option<PythonEnvironment> {
-    skip::unless(test, PythonEnvironment::with("transcripts", &["confluent-kafka==2.16.2", "pyyaml==6.0.5"]))
+    skip::unless(
+        test,
+        PythonEnvironment::with("transcripts", &[PythonEnvironment::CONFLUENT_KAFKA, "pyyaml==6.0.5"]),
+    )
 }
 
 fn run(command: &mut Command) {

@@ -106,7 +106,7 @@ mod install {
         let test = "python_packages_kcat_and_minio";
         let packages: Vec<_> = include_str!("../interop/requirements.txt").lines().collect();
         skip::unless(test, PythonEnvironment::with("clients", &packages));
-        skip::unless(test, PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"]));
+        skip::unless(test, PythonEnvironment::confluent_kafka());
         skip::unless(test, tools::kcat());
         skip::unless(test, Minio::program());
     }

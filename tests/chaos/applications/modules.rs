@@ -14,7 +14,7 @@ use tempfile::TempDir;
 const PAGE: &str = "docs/develop/testing.md";
 const IMAGE: &str = "klamm:8.4.0";
 const PYTHON_PACKAGES: [&str; 4] =
-    ["testcontainers==4.16.0", "packaging==26.4", "pytest==9.2.0", "confluent-kafka==2.16.2"];
+    ["testcontainers==4.16.0", "packaging==26.4", "pytest==9.2.0", PythonEnvironment::CONFLUENT_KAFKA];
 /// Without them, the modules would pull images for their own checks, or take this machine for a container.
 const VARIABLES: [(&str, &str); 5] = [
     ("TESTCONTAINERS_RYUK_DISABLED", "true"),

@@ -21,6 +21,29 @@ pub struct PythonEnvironment {
 }
 
 impl PythonEnvironment {
+    /// The pin of librdkafka's Python binding.
+    pub const CONFLUENT_KAFKA: &str = "confluent-kafka==2.17.0";
+
+    /// The environment with only librdkafka's binding.
+    ///
+    /// # Errors
+    /// As for [`Self::with`].
+    pub fn confluent_kafka() -> Result<Self, ToolError> {
+        Self::with("confluent-kafka", &[Self::CONFLUENT_KAFKA])
+    }
+
+    /// The environment with librdkafka's binding and its serializers for Avro, JSON Schema and Protobuf.
+    ///
+    /// # Errors
+    /// As for [`Self::with`].
+    pub fn schema_registry() -> Result<Self, ToolError> {
+        let binding = Self::CONFLUENT_KAFKA.replace("==", "[avro,json,protobuf]==");
+        Self::with(
+            "schema-registry",
+            &[&binding, "fastavro==1.16.0", "jsonschema==4.26.0", "protobuf==7.37.1"],
+        )
+    }
+
     /// The environment `name` (a directory of `tools/python`) with `packages`, each pinned as `NAME==VERSION`;
     /// installs it if necessary.
     ///
@@ -106,6 +129,12 @@ mod tests {
     #[should_panic(expected = "kafka-python is not pinned")]
     fn an_unpinned_package_is_refused() {
         drop(PythonEnvironment::with("unpinned", &["kafka-python"]));
+    }
+
+    #[test]
+    fn all_environments_have_the_same_librdkafka() {
+        let mut clients = include_str!("../../interop/requirements.txt").lines();
+        assert!(clients.any(|pin| pin == PythonEnvironment::CONFLUENT_KAFKA));
     }
 
     #[test]

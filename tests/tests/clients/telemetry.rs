@@ -34,7 +34,7 @@ async fn clients_push_the_metrics_of_their_subscription() {
     let install = || {
         let jars = Jars::of_pom("interop", &workspace().join("tests/interop/java/pom.xml"))?;
         let java = JavaProgram::compile(jars, &workspace().join("tests/clients/java/SteadyProducer.java"))?;
-        PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"]).map(|python| (java, python))
+        PythonEnvironment::confluent_kafka().map(|python| (java, python))
     };
     let Some((java, python)) = skip::unless(TEST, spawn_blocking(install).await.unwrap()) else { return };
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }

@@ -52,7 +52,7 @@ fn every_finding_has_a_section_and_a_scenario() {
 
 fn run_scenarios(test: &str, tier: &str) {
     let Some(()) = skip::unless(test, disk::available()) else { return };
-    let python = PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"]);
+    let python = PythonEnvironment::confluent_kafka();
     let Some(python) = skip::unless(test, python) else { return };
     let mut runner = python.command();
     if tier == "soak" {

@@ -10,19 +10,11 @@ use klamm_tests::tools::{self, Jars, NodePackages, PythonEnvironment, ToolError,
 
 use crate::manual::pages::Page;
 
-/// The tests of the registry install the same packages under the same name.
-const PYTHON_PACKAGES: [&str; 4] = [
-    "confluent-kafka[avro,json,protobuf]==2.16.2",
-    "fastavro==1.16.0",
-    "jsonschema==4.26.0",
-    "protobuf==7.37.1",
-];
-
 /// Makes `program` work for `page` in the directory `home`. The programs of the system need nothing.
 pub(crate) fn install(program: &str, page: &Page, home: &Path) -> Result<(), ToolError> {
     let command = match (program, page.path.as_str()) {
         ("python", "docs/develop/iceberg.md") => pyiceberg()?.command(),
-        ("python", _) => PythonEnvironment::with("schema-registry", &PYTHON_PACKAGES)?.command(),
+        ("python", _) => PythonEnvironment::schema_registry()?.command(),
         ("java", _) => java("interop", "tests/interop/java/pom.xml", home)?,
         ("node", _) => node("kafkajs", home)?,
         ("protoc", _) => Command::new(tools::protoc()?),

@@ -8,7 +8,7 @@ use klamm_tests::{examples, skip};
 
 #[test]
 fn the_fixture_for_pytest_serves_a_test_and_leaves_nothing() {
-    let python = PythonEnvironment::with("pytest", &["pytest==9.2.0", "confluent-kafka==2.16.2"]);
+    let python = PythonEnvironment::with("pytest", &["pytest==9.2.0", PythonEnvironment::CONFLUENT_KAFKA]);
     let Some(python) = skip::unless("the_fixture_for_pytest_serves_a_test_and_leaves_nothing", python) else {
         return;
     };

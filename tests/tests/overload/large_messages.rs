@@ -9,7 +9,7 @@ use klamm_tests::{disk, rounds, skip};
 fn large_messages_cause_no_oom_kill() {
     let test = "large_messages_cause_no_oom_kill";
     let Some(()) = skip::unless(test, disk::available()) else { return };
-    let python = PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"]);
+    let python = PythonEnvironment::confluent_kafka();
     let Some(python) = skip::unless(test, python) else { return };
     let mib_max = rounds::number_in("KLAMM_MEMORY_MIB_MAX").unwrap_or(u64::MAX);
     for mib in [256_u64, 1024, 4096].into_iter().filter(|mib| *mib <= mib_max) {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use klamm_tests::cluster::ClusterSpec;
 use klamm_tests::skip;
-use klamm_tests::tools::{self, GoProgram, NodePackages, PythonEnvironment, ToolError};
+use klamm_tests::tools::{self, GoProgram, NodePackages, PythonEnvironment};
 use serde_json::{Value, json};
 
 use crate::registry::harness::{leader, start};
@@ -17,16 +17,6 @@ const TEST: &str = "serializers_read_what_the_others_and_the_command_line_write"
 /// Makes the command of a driver.
 type Driver = Box<dyn Fn() -> Command>;
 
-pub(crate) fn python() -> Result<PythonEnvironment, ToolError> {
-    let packages = [
-        "confluent-kafka[avro,json,protobuf]==2.16.2",
-        "fastavro==1.16.0",
-        "jsonschema==4.26.0",
-        "protobuf==7.37.1",
-    ];
-    PythonEnvironment::with("schema-registry", &packages)
-}
-
 /// The drivers that this machine can run, by name.
 fn drivers() -> Vec<(&'static str, Driver)> {
     let clients = tools::workspace().join("tests/clients");
@@ -35,7 +25,7 @@ fn drivers() -> Vec<(&'static str, Driver)> {
         command.arg(tools::workspace().join("tests/clients").join(script));
         command
     };
-    if let Some(python) = skip::unless(TEST, python()) {
+    if let Some(python) = skip::unless(TEST, PythonEnvironment::schema_registry()) {
         drivers.push(("python", Box::new(move || with_script(python.command(), "python/schema_driver.py"))));
     }
     if let Some(node) =

@@ -70,7 +70,7 @@ fn compare(test: &str, schema_count: usize) {
     let jars = Jars::of_pom("values", &sources.join("pom.xml"));
     let java = jars.and_then(|jars| JavaProgram::compile(jars, &sources.join("Values.java")));
     let Some((java, python)) =
-        skip::unless(test, java).zip(skip::unless(test, crate::registry::clients::python()))
+        skip::unless(test, java).zip(skip::unless(test, PythonEnvironment::schema_registry()))
     else {
         return;
     };

@@ -48,7 +48,7 @@ impl Installed {
         let jars = Jars::of_pom("interop", &tests.join("interop/java/pom.xml"))?;
         Ok(Self {
             java: JavaProgram::compile(jars.clone(), &tests.join("clients/java/TwinDriver.java"))?,
-            python: PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])?,
+            python: PythonEnvironment::confluent_kafka()?,
             go: GoProgram::build("franz-go", &tests.join("clients/franz-go"))?,
             jars,
         })

@@ -54,8 +54,7 @@ impl Tool {
         let command = match self {
             Self::Perf => return Ok(None),
             Self::Librdkafka => {
-                let mut python =
-                    PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])?.command();
+                let mut python = PythonEnvironment::confluent_kafka()?.command();
                 python.arg(clients.join("python/ordinary_runs.py"));
                 python
             }

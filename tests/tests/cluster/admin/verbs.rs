@@ -161,9 +161,7 @@ os._exit(producer.flush(120))
 
 #[tokio::test]
 async fn an_open_transaction_is_explained_and_aborted() {
-    let python = tokio::task::spawn_blocking(|| {
-        tools::PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])
-    });
+    let python = tokio::task::spawn_blocking(tools::PythonEnvironment::confluent_kafka);
     let test = "an_open_transaction_is_explained_and_aborted";
     let Some(python) = skip::unless(test, python.await.unwrap()) else { return };
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }

@@ -56,9 +56,7 @@ impl Producers {
 }
 
 async fn python(test: &str) -> Option<tools::PythonEnvironment> {
-    let python = tokio::task::spawn_blocking(|| {
-        tools::PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])
-    });
+    let python = tokio::task::spawn_blocking(tools::PythonEnvironment::confluent_kafka);
     skip::unless(test, python.await.unwrap())
 }
 

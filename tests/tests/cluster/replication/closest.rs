@@ -41,9 +41,7 @@ print(len(offsets))
 #[tokio::test]
 async fn librdkafka_reads_from_the_replica_in_its_rack() {
     let test = "librdkafka_reads_from_the_replica_in_its_rack";
-    let python = tokio::task::spawn_blocking(|| {
-        tools::PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])
-    });
+    let python = tokio::task::spawn_blocking(tools::PythonEnvironment::confluent_kafka);
     let Some(python) = skip::unless(test, python.await.unwrap()) else { return };
     let spec = three()
         .with("broker.rack", "rack{node}")

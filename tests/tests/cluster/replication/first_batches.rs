@@ -61,9 +61,7 @@ print("missing", missing, "twice", twice, "moved", moved, "refused", len(refused
 async fn librdkafka_loses_no_record_that_it_sends_before_a_partition_takes_any() {
     const ROUNDS: usize = 5;
     let test = "librdkafka_loses_no_record_that_it_sends_before_a_partition_takes_any";
-    let python = tokio::task::spawn_blocking(|| {
-        tools::PythonEnvironment::with("confluent-kafka", &["confluent-kafka==2.16.2"])
-    });
+    let python = tokio::task::spawn_blocking(tools::PythonEnvironment::confluent_kafka);
     let Some(python) = skip::unless(test, python.await.unwrap()) else { return };
     let mut cluster = Cluster::start(&three()).await.unwrap();
     let admin = cluster.admin();

@@ -60,7 +60,7 @@ impl Programs {
         Ok(Self {
             broker: Jars::of_pom(release.jars, &tests.join(release.pom))?,
             java: JavaProgram::compile(clients, &tests.join("clients/java/MovingDriver.java"))?,
-            python: PythonEnvironment::with("moving", &["confluent-kafka==2.16.2"])?,
+            python: PythonEnvironment::confluent_kafka()?,
         })
     }
 }

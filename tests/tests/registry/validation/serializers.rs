@@ -16,12 +16,6 @@ use crate::registry::harness::PATIENCE;
 use crate::registry::terminal::{Terminal, registry_url};
 
 const TEST: &str = "producers_are_checked_with_all_formats_strategies_and_codecs";
-const PACKAGES: [&str; 4] = [
-    "confluent-kafka[avro,json,protobuf]==2.16.2",
-    "fastavro==1.16.0",
-    "jsonschema==4.26.0",
-    "protobuf==7.37.1",
-];
 
 /// A record as the drivers write it: topic, key, value and headers.
 #[derive(Clone)]
@@ -133,7 +127,7 @@ async fn assert_numbers(cluster: &Cluster, at: TopicPartition, expected: &[u8]) 
 #[ignore = "a long campaign"]
 async fn producers_are_checked_with_all_formats_strategies_and_codecs() {
     let clients = workspace().join("tests/clients");
-    let Some(python) = skip::unless(TEST, PythonEnvironment::with("schema-validation", &PACKAGES)) else {
+    let Some(python) = skip::unless(TEST, PythonEnvironment::schema_registry()) else {
         return;
     };
     let jars = Jars::of_pom("interop", &workspace().join("tests/interop/java/pom.xml"));
