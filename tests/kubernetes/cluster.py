@@ -11,7 +11,6 @@ processes. Its files are in DIR, and the logs of its programs and pods in DIR/lo
 import argparse
 import contextlib
 import os
-import select
 import shutil
 import signal
 import subprocess
@@ -133,12 +132,15 @@ class Cluster:
         shutil.rmtree(self.directory)
 
     def end_processes(self) -> None:
-        with contextlib.suppress(Failure):
-            first = os.pidfd_open(self.first_process())
-            signal.pidfd_send_signal(first, signal.SIGKILL)
+        try:
+            first = self.first_process()
+        except Failure:
+            pass
+        else:
+            # Not through a pidfd, which builds of Python for old kernels lack.
+            os.kill(first, signal.SIGKILL)
             # The first process of a namespace ends after all others.
-            select.select([first], [], [])
-            os.close(first)
+            wait_for("Kubernetes has ended", lambda: require(not Path(f"/proc/{first}").exists(), "it runs"))
         self.remove_control_groups()
 
     def remove_control_groups(self) -> None:
