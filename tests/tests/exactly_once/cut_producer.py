@@ -105,13 +105,8 @@ except KafkaException as error:
     assert error.args[0].retriable(), error
 proxy.cuts_at = None
 proxy.is_cut.clear()
-try:
-    producer.abort_transaction(PATIENCE_S)
-    assert case != "lost-add", "the coordinator has confirmed an abort after a commit"
-except KafkaException as error:
-    # The coordinator cannot tell this abort from one of the committed transaction, so it refuses it as Kafka does.
-    assert case == "lost-add" and error.args[0].code() == KafkaError.INVALID_TXN_STATE, error
-    sys.exit()
+# Since 2.17, librdkafka repeats a lost add first, so the coordinator has a transaction to abort.
+producer.abort_transaction(PATIENCE_S)
 
 try:
     commit("after")

@@ -32,7 +32,7 @@ async fn librdkafka_aborts_after_a_cut_and_loses_no_later_record() {
     let cluster = Cluster::start(&one()).await.unwrap();
     for (case, expected) in [
         ("lost-response", &["before", "after"][..]),
-        ("lost-add", &["before"]),
+        ("lost-add", &["before", "after"]),
         ("lost-first-add", &["after"]),
     ] {
         create(&cluster, &[case], 1, 1).await;
