@@ -4,7 +4,7 @@ use klamm_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::batch::RecordBatch;
 use crate::compression::Codec;
-use crate::compression::decompress::{CodecMemory, Decompressor};
+use crate::compression::decompress::{CodecMemory, Decompressor, lz4};
 use crate::error::{BatchError, CodecError, RecordError};
 use crate::header::{BatchHeader, MAGIC_AT, TimestampType};
 use crate::scan::{self, Shape, Source, Stream};
@@ -53,6 +53,9 @@ pub struct Validated<'a> {
     /// Whether the offset delta of a record is not its position. The batch must then be
     /// [renumbered](crate::renumber) before it is stored.
     pub is_misnumbered: bool,
+    /// Whether some consumers could not decompress the batch, although this crate can. It must then be
+    /// [recompressed](crate::recompress) before it is stored.
+    pub needs_recompression: bool,
     /// The size of its records in bytes, decompressed.
     pub decompressed_bytes: u64,
 }
@@ -246,6 +249,7 @@ pub fn validate_with<'a>(
         max_timestamp,
         max_timestamp_offset_delta,
         is_misnumbered: walk.is_misnumbered,
+        needs_recompression: codec == Codec::Lz4 && lz4::breaks_end_of_block_rules(batch.payload()),
         decompressed_bytes,
     })
 }

@@ -381,7 +381,7 @@ fn check_records(
         max_timestamps.push(valid.max_timestamp);
         let codec = valid.batch.attributes().compression()?;
         let target = config.compression().unwrap_or_else(|| codec.into());
-        if valid.is_misnumbered || target.codec() != codec {
+        if valid.is_misnumbered || valid.needs_recompression || target.codec() != codec {
             let rewrite =
                 if valid.is_misnumbered { klamm_record::renumber } else { klamm_record::recompress };
             let batch =

@@ -102,6 +102,26 @@ fn wrong_offset_deltas_and_reserved_attributes_are_corrected() {
     assert_eq!(stored.to_vec().unwrap(), right);
 }
 
+#[test]
+fn an_lz4_block_that_ends_without_literals_is_recompressed() {
+    let (log, _) = Disk::new(small_segments()).open();
+    let zeros = ["\0\0\0\0\0\0\0\0\0\0"];
+    let right = batch_with(Codec::Lz4.into(), &zeros).leader_epoch(LeaderEpoch(1)).build().unwrap();
+    let record = batch(&zeros).build().unwrap().split_off(klamm_record::HEADER_LEN);
+    let frame_header = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+    // A block of 14 bytes, with 10 literals and a match of 10 zeros, and the end mark.
+    let blocks = [&[14, 0, 0, 0, 0xa6], &record[..10], &[1, 0, 0], &[0; 4]].concat();
+    let mut sent = [&right[..klamm_record::HEADER_LEN], &frame_header, &blocks].concat();
+    let length = sent.len() as u32 - 12;
+    sent[8..12].copy_from_slice(&length.to_be_bytes());
+    let crc = crc32c::crc32c(&sent[21..]);
+    sent[17..21].copy_from_slice(&crc.to_be_bytes());
+    assert_ne!(sent, right);
+    log.append_as_leader(&sent, LeaderEpoch(1), AppendOrigin::Client, NOW).unwrap();
+    let stored = log.read(Offset::ZERO, 1, FetchIsolation::LogEnd).unwrap().slice.unwrap();
+    assert_eq!(stored.to_vec().unwrap(), right);
+}
+
 fn small_segments() -> LogConfig {
     LogConfig { segment_bytes: 1000, index_interval_bytes: 200, ..LogConfig::default() }
 }

@@ -1,6 +1,6 @@
 //! Decompression piece by piece, with a limit on what comes out.
 
-mod lz4;
+pub(crate) mod lz4;
 pub(crate) mod snappy;
 mod zstd;
 

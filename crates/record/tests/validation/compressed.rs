@@ -2,7 +2,9 @@
 
 use std::io::Write;
 
-use klamm_record::{Codec, CodecError, RecordBatch, ValidationError, ValidationOptions, validate};
+use klamm_record::{
+    Codec, CodecError, RecordBatch, ValidationError, ValidationOptions, recompress, validate,
+};
 use klamm_types::{ErrorCode, Offset};
 
 use crate::raw::{Raw, codec_error, compress, options, record};
@@ -163,6 +165,52 @@ fn a_malformed_lz4_frame_is_corrupt() {
     ] {
         let error = Raw::small(1).with_payload(Codec::Lz4, frame).error();
         assert_eq!(error.error_code(), ErrorCode::CorruptMessage, "{what}: {error}");
+    }
+}
+
+/// A batch with one record of `len` bytes that ends in zeros. Its LZ4 block ends in a match of `last_match` bytes and
+/// in `last_literals` literals.
+fn lz4_ending(len: usize, last_match: u8, last_literals: u8) -> Raw {
+    let records = (len - 20..len)
+        .map(|value_len| record(0, 0, None, Some(&vec![0; value_len])))
+        .find(|record| record.len() == len)
+        .expect("a record of this length");
+    let (head, offset) = (&records[..14], [1, 0]);
+    let long_match = len - head.len() - usize::from(last_match + last_literals) - 19;
+    let block = [
+        &[0xef][..],
+        head,
+        &offset,
+        &vec![255; long_match / 255],
+        &[(long_match % 255) as u8, last_match - 4],
+        &offset,
+        &[last_literals << 4],
+        &vec![0; last_literals.into()],
+    ]
+    .concat();
+    Raw::new(&[records]).with_payload(Codec::Lz4, lz4_frame(0x60, 0x40, block.len() as u32, &block))
+}
+
+#[test]
+fn an_lz4_block_that_consumers_cannot_read_needs_recompression() {
+    const FULL: usize = 64 << 10;
+    // The verdicts are those of liblz4 and Kafka. The margin of 12 bytes counts only at the maximum block size.
+    for (len, last_match, last_literals, is_legal) in [
+        (1000, 18, 0, false),
+        (1000, 18, 4, false),
+        (1000, 18, 5, true),
+        (1000, 4, 5, true),
+        (FULL, 7, 5, true),
+        (FULL, 6, 5, false),
+        (FULL - 1, 6, 5, true),
+        (FULL - 2, 4, 5, false),
+    ] {
+        let case = format!("{len} bytes, a match of {last_match}, {last_literals} literals");
+        let bytes = lz4_ending(len, last_match, last_literals).bytes();
+        let valid = validate(&bytes, &options()).unwrap();
+        assert_eq!(valid.needs_recompression, !is_legal, "{case}");
+        let rewritten = recompress(&valid.batch, Codec::Lz4.into(), u64::MAX, usize::MAX).unwrap();
+        assert!(!validate(&rewritten, &options()).unwrap().needs_recompression, "{case}");
     }
 }
 

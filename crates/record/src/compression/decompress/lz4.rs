@@ -26,6 +26,11 @@ const UNSUPPORTED: u8 = 0b0000_0011;
 const STORED: u32 = 1 << 31;
 /// LZ4 needs at least one byte for 255 bytes of output, and a few more per sequence.
 const RATIO_MAX: usize = 255;
+/// A block with a match must end in at least this many literals.
+const LAST_LITERALS_MIN: usize = 5;
+/// The last match must start at least this many bytes before the end of the output.
+const LAST_MATCH_MARGIN: usize = 12;
+const MATCH_LEN_MIN: usize = 4;
 
 pub(super) struct Decoder<'a> {
     rest: &'a [u8],
@@ -85,25 +90,15 @@ impl<'a> Decoder<'a> {
             return Ok(Piece::End);
         }
         let position = self.position();
-        let length = self.take_u32()?;
-        if length == 0 {
+        let Some((block, is_stored)) = self.take_block()? else {
             self.finish(position)?;
             return Ok(Piece::End);
-        }
-        let len = (length & !STORED) as usize;
-        if len > self.block_len_max {
-            return Err(Fault::Corrupt(position));
-        }
-        let (block, rest) = self.rest.split_at_checked(len).ok_or(Fault::Truncated)?;
-        self.rest = rest;
-        if self.flags & BLOCK_CHECKSUM != 0 && self.take_u32()? != hash(block) {
-            return Err(Fault::Corrupt(position));
-        }
-        if length & STORED != 0 {
+        };
+        if is_stored {
             self.account(block);
             return Ok(Piece::Input(block));
         }
-        let block_room = self.block_len_max.min(len.saturating_mul(RATIO_MAX).saturating_add(16));
+        let block_room = self.block_len_max.min(block.len().saturating_mul(RATIO_MAX).saturating_add(16));
         let room = usize::try_from(room).unwrap_or(usize::MAX);
         if buffer.len() < block_room.min(room) {
             buffer.resize(block_room.min(room), 0);
@@ -119,6 +114,25 @@ impl<'a> Decoder<'a> {
             Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) => Err(too_long),
             Err(_) => Err(Fault::Corrupt(position)),
         }
+    }
+
+    /// The next block, and whether it is stored uncompressed. `None` at the end mark.
+    fn take_block(&mut self) -> Result<Option<(&'a [u8], bool)>, Fault> {
+        let position = self.position();
+        let length = self.take_u32()?;
+        if length == 0 {
+            return Ok(None);
+        }
+        let len = (length & !STORED) as usize;
+        if len > self.block_len_max {
+            return Err(Fault::Corrupt(position));
+        }
+        let (block, rest) = self.rest.split_at_checked(len).ok_or(Fault::Truncated)?;
+        self.rest = rest;
+        if self.flags & BLOCK_CHECKSUM != 0 && self.take_u32()? != hash(block) {
+            return Err(Fault::Corrupt(position));
+        }
+        Ok(Some((block, length & STORED != 0)))
     }
 
     fn account(&mut self, output: &[u8]) {
@@ -153,6 +167,52 @@ impl<'a> Decoder<'a> {
     fn position(&self) -> usize {
         self.input_len - self.rest.len()
     }
+}
+
+/// Whether a frame that can be decompressed has a block that breaks the format's end-of-block rules. `lz4_flex` ignores
+/// them, but Java's consumer and librdkafka use liblz4, which fails on most such blocks.
+pub(crate) fn breaks_end_of_block_rules(frame: &[u8]) -> bool {
+    let Ok(mut decoder) = Decoder::read_header(frame) else { return false };
+    while let Ok(Some((block, is_stored))) = decoder.take_block() {
+        if !is_stored && !ends_legally(block, decoder.block_len_max) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Like liblz4, this measures the margin of the last match from `block_len_max`, and not from the end of the output.
+fn ends_legally(block: &[u8], block_len_max: usize) -> bool {
+    let Some((last_match, last_literals)) = ending(block) else { return false };
+    last_match
+        .is_none_or(|start| last_literals >= LAST_LITERALS_MIN && start + LAST_MATCH_MARGIN <= block_len_max)
+}
+
+/// The output position of a block's last match, and the number of literals after it. `None` if the block is truncated.
+fn ending(mut block: &[u8]) -> Option<(Option<usize>, usize)> {
+    let (mut last_match, mut output_len) = (None, 0);
+    loop {
+        let token = *block.split_off_first()?;
+        let literals = take_length(&mut block, token >> 4)?;
+        if literals == block.len() {
+            return Some((last_match, literals));
+        }
+        // The match's offset follows the literals.
+        block = block.get(literals + size_of::<u16>()..)?;
+        last_match = Some(output_len + literals);
+        output_len += literals + MATCH_LEN_MIN + take_length(&mut block, token & 0x0f)?;
+    }
+}
+
+/// A length from one half of a token. The value 15 continues in the next bytes, up to the first that is not 255.
+fn take_length(block: &mut &[u8], half: u8) -> Option<usize> {
+    let (mut length, mut continues) = (usize::from(half), half == 0x0f);
+    while continues {
+        let byte = *block.split_off_first()?;
+        length += usize::from(byte);
+        continues = byte == u8::MAX;
+    }
+    Some(length)
 }
 
 fn hash(bytes: &[u8]) -> u32 {
