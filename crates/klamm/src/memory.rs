@@ -45,6 +45,8 @@ fn set_default(option: mi_option_t, value: c_long) {
 /// mimalloc has no timer: by itself, it returns memory only when a thread allocates or frees further pages.
 pub(crate) fn return_regularly() {
     let returning = || {
+        // mimalloc collects only on a thread that has a heap, which its first allocation creates.
+        drop(std::hint::black_box(Box::new(0_u8)));
         loop {
             thread::sleep(RETURN_INTERVAL);
             mimalloc::collect(true);
