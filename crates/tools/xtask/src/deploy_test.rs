@@ -90,7 +90,7 @@ fn check_dashboard(workspace: &Workspace, program: &Path) -> anyhow::Result<()> 
 /// Runs one ignored test of `tests/chaos` with `program`. The tests have the harness that starts nodes.
 fn test_command(workspace: &Workspace, program: &Path, test: &str) -> Command {
     let mut cargo = cargo(&workspace.root);
-    cargo.args(["test", "--locked", "-p", system_tests::PACKAGE, "--test", system_tests::BINARY, "--"]);
+    cargo.args(["test", "--locked", "--workspace", "--test", system_tests::BINARY, "--"]);
     cargo.args(["--ignored", "--nocapture", "--exact", &format!("chaos::{test}")]);
     // This test was requested explicitly, so a skip is an error.
     cargo.env("KLAMM_BIN", program).env("KLAMM_NO_SKIPS", "1");
