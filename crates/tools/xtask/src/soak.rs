@@ -82,15 +82,16 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
         }
         println!("==> {}: {} (about {} min)", campaign.name, campaign.what, campaign.minutes);
         let begun = Instant::now();
+        results.begin(campaign.name)?;
         let result = runner.run(campaign).inspect_err(|error| println!("{}: {error:#}", campaign.name));
         // If the sources have changed meanwhile, the campaign may have tested a mixture of both revisions.
         let after = revision()?;
         let tested = if after == before { after } else { format!("{before}..{after}") };
-        results.store(campaign.name, result.is_ok().then_some(tested), begun.elapsed().as_secs())?;
+        results.end(campaign.name, &tested, result.is_ok(), begun.elapsed().as_secs())?;
     }
     let current = revision()?;
     print!("\n{}", results.table(CAMPAIGNS, &current));
-    let has_failed = |name: &&str| results.status(name, &current) == Status::Failed;
+    let has_failed = |name: &&str| matches!(results.status(name, &current), Status::Failed | Status::Flaky);
     let failed: Vec<_> = chosen.iter().map(|campaign| campaign.name).filter(has_failed).collect();
     ensure!(options.list || failed.is_empty(), "failed: {}; see {}", failed.join(", "), directory.display());
     Ok(())
@@ -108,7 +109,7 @@ impl Options {
 
     fn is_due(&self, status: Status) -> bool {
         match status {
-            Status::NotRun | Status::Failed => true,
+            Status::NotRun | Status::Failed | Status::Flaky => true,
             Status::Outdated => !self.keep_outdated,
             Status::Passed => self.again,
         }
@@ -121,6 +122,8 @@ fn revision(root: &Path, profile: &str) -> anyhow::Result<String> {
     let git = |args: &[&str]| stdout_of(Command::new("git").current_dir(root).args(args));
     let short = |object: &str| git(&["rev-parse", "--short=8", object]).map(|id| id.trim().to_owned());
     let mut revision = short("HEAD")?;
+    // Otherwise `stash create` fails if files were only touched.
+    git(&["update-index", "-q", "--refresh"])?;
     // Makes a commit that nothing refers to, and prints nothing if there are no changes.
     let changed = git(&["-c", "user.name=soak", "-c", "user.email=soak", "stash", "create"])?;
     if !changed.trim().is_empty() {
@@ -150,21 +153,33 @@ impl Runner<'_> {
     /// Runs a campaign with its output in a file of its name.
     fn run(&self, campaign: &Campaign) -> anyhow::Result<()> {
         let path = self.directory.join(format!("{}.log", campaign.name));
-        let log = File::create(&path).with_context(|| path.display().to_string())?;
-        let mut command = self.command(&campaign.work)?;
+        let result = self.run_logged(&campaign.work, &path);
+        if result.is_err() {
+            // The next run overwrites the log, which has the failure's seed.
+            fs::copy(&path, path.with_extension("failed.log")).with_context(|| path.display().to_string())?;
+        }
+        result
+    }
+
+    fn run_logged(&self, work: &Work, path: &Path) -> anyhow::Result<()> {
+        let log = File::create(path).with_context(|| path.display().to_string())?;
+        let mut command = self.command(work)?;
         // A campaign that lacks a tool has shown nothing.
         command.env("KLAMM_NO_SKIPS", "1").stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let status = command.status().context("cargo")?;
         ensure!(status.success(), "{status}; the output is in {}", path.display());
-        if let Work::Tests(tests) = &campaign.work {
-            let passed = count_passed(&String::from_utf8_lossy(&fs::read(&path)?));
+        if let Work::Tests(tests) = work {
+            let passed = count_passed(&String::from_utf8_lossy(&fs::read(path)?));
             ensure!(passed >= tests.names.len(), "only {passed} tests have the names {:?}", tests.names);
         }
         Ok(())
     }
 
     fn command(&self, work: &Work) -> anyhow::Result<Command> {
-        let mut command = cargo(&self.workspace.root);
+        let mut command = match work {
+            Work::Simulation(_) => Command::new(self.program("klamm-sim", "seeds")?),
+            Work::Tests(_) | Work::Xtask(_) => cargo(&self.workspace.root),
+        };
         remove_test_variables(&mut command, env::vars_os().map(|(name, _)| name));
         match work {
             Work::Tests(tests) => {
@@ -187,10 +202,7 @@ impl Runner<'_> {
                     command.env("KLAMM_OLD_BIN", self.released_program(commit)?);
                 }
             }
-            Work::Simulation(args) => {
-                command = Command::new(self.program("klamm-sim", "seeds")?);
-                command.current_dir(&self.workspace.root).args(*args);
-            }
+            Work::Simulation(args) => _ = command.current_dir(&self.workspace.root).args(*args),
             Work::Xtask(args) => _ = command.arg("xtask").args(*args),
         }
         Ok(command)
@@ -280,5 +292,9 @@ mod tests {
         assert!(changed.starts_with(&format!("{commit}+")), "{changed}");
         assert_ne!(after_writing("changed again"), changed);
         assert_eq!(after_writing("changed"), changed);
+        fs::write(root.join("file"), "committed").unwrap();
+        let file = fs::File::options().write(true).open(root.join("file")).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        assert_eq!(revision(root, PROFILE).unwrap(), commit);
     }
 }

@@ -12,20 +12,23 @@ use super::campaigns::Campaign;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Status {
     NotRun,
-    /// Its last run has failed, on any revision.
+    /// Its last run has failed or has not ended, on any revision.
     Failed,
     /// Its last run has passed, but not on the current revision.
     Outdated,
+    /// Its last run has passed, but on a revision on which it has also failed.
+    Flaky,
     Passed,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 struct Record {
-    /// Whether the last run has failed.
+    /// Whether the last run has failed or has not ended.
     failed: bool,
     /// How long the last run took.
     seconds: u64,
     last_passed_on: Option<String>,
+    last_failed_on: Option<String>,
 }
 
 pub(super) struct Results {
@@ -44,24 +47,35 @@ impl Results {
         match self.records.get(name) {
             None => Status::NotRun,
             Some(record) if record.failed => Status::Failed,
+            Some(record) if record.last_passed_on == record.last_failed_on => Status::Flaky,
             Some(record) if record.last_passed_on.as_deref() == Some(revision) => Status::Passed,
             Some(_) => Status::Outdated,
         }
     }
 
-    /// Stores a run, which has failed if `passed_on` is `None`.
-    pub(super) fn store(
+    /// Counts a run as failed until it ends, so that an interrupted hang does not leave an earlier pass standing.
+    pub(super) fn begin(&mut self, name: &str) -> anyhow::Result<()> {
+        self.update(name, |record| (record.failed, record.seconds) = (true, 0))
+    }
+
+    pub(super) fn end(
         &mut self,
         name: &str,
-        passed_on: Option<String>,
+        revision: &str,
+        passed: bool,
         seconds: u64,
     ) -> anyhow::Result<()> {
+        self.update(name, |record| {
+            (record.failed, record.seconds) = (!passed, seconds);
+            let last = if passed { &mut record.last_passed_on } else { &mut record.last_failed_on };
+            *last = Some(revision.to_owned());
+        })
+    }
+
+    fn update(&mut self, name: &str, change: impl FnOnce(&mut Record)) -> anyhow::Result<()> {
         // Another soak in this checkout may have stored results meanwhile.
         *self = Self::load(self.file.clone());
-        let record = self.records.entry(name.to_owned()).or_default();
-        record.failed = passed_on.is_none();
-        record.seconds = seconds;
-        record.last_passed_on = passed_on.or(record.last_passed_on.take());
+        change(self.records.entry(name.to_owned()).or_default());
         let new = self.file.with_extension("new");
         fs::write(&new, serde_json::to_vec_pretty(&self.records)?)
             .with_context(|| new.display().to_string())?;
@@ -79,6 +93,7 @@ impl Results {
                 Status::NotRun => "not run",
                 Status::Failed => "FAILED",
                 Status::Outdated => "outdated",
+                Status::Flaky => "FLAKY",
                 Status::Passed => "passed",
             };
             let record = self.records.get(*name);
@@ -105,10 +120,18 @@ mod tests {
             table.lines().nth(1).unwrap().split_whitespace().skip(1).take(3).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(row("one"), "not run -");
-        load().store(CAMPAIGNS[0].name, Some("one".to_owned()), 90).unwrap();
+        let name = CAMPAIGNS[0].name;
+        load().begin(name).unwrap();
+        load().end(name, "one", true, 90).unwrap();
         assert_eq!([row("one"), row("two")], ["passed one 1.5", "outdated one 1.5"]);
-        load().store(CAMPAIGNS[0].name, None, 30).unwrap();
+        load().begin(name).unwrap();
+        assert_eq!(row("one"), "FAILED one 0.0", "an interrupted run");
+        load().end(name, "two", false, 30).unwrap();
         assert_eq!([row("one"), row("two")], ["FAILED one 0.5"; 2]);
+        load().end(name, "two", true, 90).unwrap();
+        assert_eq!([row("two"), row("three")], ["FLAKY two 1.5"; 2]);
+        load().end(name, "three", true, 90).unwrap();
+        assert_eq!(row("three"), "passed three 1.5");
     }
 
     #[test]
@@ -116,8 +139,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let load = || Results::load(directory.path().join("results.json"));
         let [mut first, mut second] = [load(), load()];
-        first.store("a", None, 1).unwrap();
-        second.store("b", Some("one".to_owned()), 1).unwrap();
+        first.end("a", "one", false, 1).unwrap();
+        second.end("b", "one", true, 1).unwrap();
         assert_eq!(["a", "b"].map(|name| load().status(name, "one")), [Status::Failed, Status::Passed]);
     }
 }
