@@ -21,17 +21,23 @@ const SAMPLES_DIRECTORY: &str = "target/published";
 pub(crate) fn run() -> anyhow::Result<()> {
     let root = tools::workspace();
     let program = node_process::binary()?;
+    ensure_committed(root)?;
+    let caption = caption(&program)?;
+    // Samples are reused only for the program, the versions and the hardware that they were measured with.
     let checksum = crc32c::crc32c(&fs::read(&program).with_context(|| program.display().to_string())?);
+    let setup = crc32c::crc32c_append(checksum, caption.as_bytes());
     let mut samples = Samples::default();
     for arguments in RUNS {
-        let path = measure(&root.join(SAMPLES_DIRECTORY), checksum, arguments)?;
+        let path = measure(&root.join(SAMPLES_DIRECTORY), setup, arguments)?;
         samples.add(&fs::read_to_string(&path)?).with_context(|| path.display().to_string())?;
     }
-    let caption = caption(&program)?;
-    for table in TABLES {
-        let cells = table.cells(&samples).with_context(|| {
+    // No page changes unless all tables are complete.
+    let cells = TABLES.iter().map(|table| {
+        table.cells(&samples).with_context(|| {
             format!("table {} (to repeat a run, delete its file in {SAMPLES_DIRECTORY})", table.name)
-        })?;
+        })
+    });
+    for (table, cells) in TABLES.iter().zip(cells.collect::<anyhow::Result<Vec<_>>>()?) {
         let path = root.join(table.page);
         let body = if table.is_chart {
             let file = format!("{}.svg", table.name);
@@ -46,9 +52,25 @@ pub(crate) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the file with the samples of a run. A run that this program has already completed is not repeated.
-fn measure(directory: &Path, program_checksum: u32, arguments: &[&str]) -> anyhow::Result<PathBuf> {
-    let key = crc32c::crc32c_append(program_checksum, arguments.join(" ").as_bytes());
+/// The caption names a commit, so only the pages and the code that lays out their tables may differ from it.
+fn ensure_committed(root: &Path) -> anyhow::Result<()> {
+    let may_differ = [":!README.md", ":!docs", ":!crates/tools/bench/src/publish"];
+    let mut git = Command::new("git");
+    git.current_dir(root).args(["status", "--short", "--untracked-files=no", "--"]).args(may_differ);
+    let changes = stdout_of(&mut git)?;
+    ensure!(changes.is_empty(), "commit these changes before you publish:\n{changes}");
+    Ok(())
+}
+
+fn stdout_of(command: &mut Command) -> anyhow::Result<String> {
+    let output = command.output().with_context(|| format!("{command:?}"))?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Returns the file with the samples of a run. A run that was completed with this setup is not repeated.
+fn measure(directory: &Path, setup: u32, arguments: &[&str]) -> anyhow::Result<PathBuf> {
+    let key = crc32c::crc32c_append(setup, arguments.join(" ").as_bytes());
     let path = directory.join(format!("{key:08x}.jsonl"));
     println!("{}: {}", path.display(), arguments.join(" "));
     if !path.exists() {
@@ -64,12 +86,14 @@ fn measure(directory: &Path, program_checksum: u32, arguments: &[&str]) -> anyho
 }
 
 fn caption(program: &Path) -> anyhow::Result<String> {
-    let output = String::from_utf8(Command::new(program).arg("--version").output()?.stdout)?;
+    let output = stdout_of(Command::new(program).arg("--version"))?;
     let version = output.trim().strip_prefix("klamm ").context("the program prints no version")?;
+    let java = stdout_of(Command::new(tools::java()?).arg("--version"))?;
+    let java = java.split_whitespace().nth(1).context("java prints no version")?;
     let cores = std::thread::available_parallelism()?;
     let memory_gib = machine::meminfo_kib("MemTotal")?.div_ceil(1 << 20);
     Ok(format!(
-        "*Klamm {version} and Kafka {}, with their clients on {cores} cores ({}) and {memory_gib} GiB. \
+        "*Klamm {version} and Kafka {} on Java {java}, with their clients on {cores} cores ({}) and {memory_gib} GiB. \
          Each figure is the median of its passes, with their range in parentheses.*",
         load::kafka_version()?,
         machine::processor_name()?
@@ -102,6 +126,20 @@ mod tests {
         let error = |page: &str, name| replace_block(page, name, "").unwrap_err().to_string();
         assert_eq!(error(&page(""), "three"), "no marker <!-- published: three -->");
         assert_eq!(error(&page("").replacen(end, "", 1), "one"), "the table one has no end");
+    }
+
+    #[test]
+    fn only_pages_may_have_uncommitted_changes() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let git =
+            |line: &str| stdout_of(Command::new("git").current_dir(root).args(line.split(' '))).unwrap();
+        git("init");
+        for (file, is_allowed) in [("README.md", true), ("Cargo.lock", false)] {
+            fs::write(root.join(file), "changed").unwrap();
+            git("add .");
+            assert_eq!(ensure_committed(root).is_ok(), is_allowed, "{file}");
+        }
     }
 
     #[test]
