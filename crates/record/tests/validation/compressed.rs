@@ -175,7 +175,9 @@ fn lz4_ending(len: usize, last_match: u8, last_literals: u8) -> Raw {
         .map(|value_len| record(0, 0, None, Some(&vec![0; value_len])))
         .find(|record| record.len() == len)
         .expect("a record of this length");
-    let (head, offset) = (&records[..14], [1, 0]);
+    let head = &records[..14];
+    let offset = [1, 0];
+    // The token 0xef means 14 literals, and a match of 19 bytes plus those that its length bytes add.
     let long_match = len - head.len() - usize::from(last_match + last_literals) - 19;
     let block = [
         &[0xef][..],

@@ -181,7 +181,8 @@ pub(crate) fn breaks_end_of_block_rules(frame: &[u8]) -> bool {
     false
 }
 
-/// Like liblz4, this measures the margin of the last match from `block_len_max`, and not from the end of the output.
+/// Whether a compressed block obeys the end-of-block rules. As in liblz4, the margin of the last match counts from
+/// `block_len_max`, and not from the end of the output.
 fn ends_legally(block: &[u8], block_len_max: usize) -> bool {
     let Some((last_match, last_literals)) = ending(block) else { return false };
     last_match
@@ -190,7 +191,8 @@ fn ends_legally(block: &[u8], block_len_max: usize) -> bool {
 
 /// The output position of a block's last match, and the number of literals after it. `None` if the block is truncated.
 fn ending(mut block: &[u8]) -> Option<(Option<usize>, usize)> {
-    let (mut last_match, mut output_len) = (None, 0);
+    let mut last_match = None;
+    let mut output_len = 0;
     loop {
         let token = *block.split_off_first()?;
         let literals = take_length(&mut block, token >> 4)?;
@@ -206,7 +208,8 @@ fn ending(mut block: &[u8]) -> Option<(Option<usize>, usize)> {
 
 /// A length from one half of a token. The value 15 continues in the next bytes, up to the first that is not 255.
 fn take_length(block: &mut &[u8], half: u8) -> Option<usize> {
-    let (mut length, mut continues) = (usize::from(half), half == 0x0f);
+    let mut length = usize::from(half);
+    let mut continues = half == 0x0f;
     while continues {
         let byte = *block.split_off_first()?;
         length += usize::from(byte);

@@ -55,7 +55,10 @@ impl Results {
 
     /// Counts a run as failed until it ends, so that an interrupted hang does not leave an earlier pass standing.
     pub(super) fn begin(&mut self, name: &str) -> anyhow::Result<()> {
-        self.update(name, |record| (record.failed, record.seconds) = (true, 0))
+        self.update(name, |record| {
+            record.failed = true;
+            record.seconds = 0;
+        })
     }
 
     pub(super) fn end(
@@ -66,7 +69,8 @@ impl Results {
         seconds: u64,
     ) -> anyhow::Result<()> {
         self.update(name, |record| {
-            (record.failed, record.seconds) = (!passed, seconds);
+            record.failed = !passed;
+            record.seconds = seconds;
             let last = if passed { &mut record.last_passed_on } else { &mut record.last_failed_on };
             *last = Some(revision.to_owned());
         })
