@@ -249,7 +249,7 @@ pub fn validate_with<'a>(
         max_timestamp,
         max_timestamp_offset_delta,
         is_misnumbered: walk.is_misnumbered,
-        needs_recompression: codec == Codec::Lz4 && lz4::breaks_end_of_block_rules(batch.payload()),
+        needs_recompression: codec == Codec::Lz4 && lz4::has_unreadable_block(batch.payload()),
         decompressed_bytes,
     })
 }

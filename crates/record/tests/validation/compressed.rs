@@ -217,6 +217,31 @@ fn an_lz4_block_that_consumers_cannot_read_needs_recompression() {
 }
 
 #[test]
+fn an_empty_lz4_block_needs_recompression() {
+    const STORED: u32 = 1 << 31;
+    let records = Raw::small(3).payload;
+    let block = |flag: u32, bytes: &[u8]| [&(flag | bytes.len() as u32).to_le_bytes(), bytes].concat();
+    let (first, second) = records.split_at(5);
+    let halves = [block(STORED, first), block(0, &lz4_flex::block::compress(second))];
+    let header = &lz4_frame(0x60, 0x40, 0, &[])[..7];
+    let batch = |blocks: &[Vec<u8>]| {
+        Raw::small(3).with_payload(Codec::Lz4, [header, &blocks.concat(), &[0; 4]].concat()).bytes()
+    };
+    assert!(!validate(&batch(&halves), &options()).unwrap().needs_recompression);
+    for empty in [block(STORED, &[]), block(0, &[0])] {
+        for position in 0..=halves.len() {
+            let mut blocks = halves.to_vec();
+            blocks.insert(position, empty.clone());
+            let bytes = batch(&blocks);
+            let valid = validate(&bytes, &options()).unwrap();
+            assert!(valid.needs_recompression, "{empty:?} as block {position}");
+            let rewritten = recompress(&valid.batch, Codec::Lz4.into(), u64::MAX, usize::MAX).unwrap();
+            assert!(!validate(&rewritten, &options()).unwrap().needs_recompression);
+        }
+    }
+}
+
+#[test]
 fn lz4_checksums_and_sizes_are_checked() {
     let records = Raw::small(50).payload;
     let frame = |block: bool, content: bool, size: Option<u64>| {

@@ -169,24 +169,33 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// Whether a frame that can be decompressed has a block that breaks the format's end-of-block rules. `lz4_flex` ignores
-/// them, but Java's consumer and librdkafka use liblz4, which fails on most such blocks.
-pub(crate) fn breaks_end_of_block_rules(frame: &[u8]) -> bool {
+/// Whether a frame that can be decompressed has a block on which consumers may fail:
+///
+/// - Java's consumer takes an empty block for the end of the frame.
+/// - `lz4_flex` ignores the format's end-of-block rules, but Java's consumer and librdkafka use liblz4, which fails on
+///   most blocks that break them.
+pub(crate) fn has_unreadable_block(frame: &[u8]) -> bool {
     let Ok(mut decoder) = Decoder::read_header(frame) else { return false };
     while let Ok(Some((block, is_stored))) = decoder.take_block() {
-        if !is_stored && !ends_legally(block, decoder.block_len_max) {
+        let can_be_read =
+            if is_stored { !block.is_empty() } else { is_readable(block, decoder.block_len_max) };
+        if !can_be_read {
             return true;
         }
     }
     false
 }
 
-/// Whether a compressed block obeys the end-of-block rules. As in liblz4, the margin of the last match counts from
-/// `block_len_max`, and not from the end of the output.
-fn ends_legally(block: &[u8], block_len_max: usize) -> bool {
-    let Some((last_match, last_literals)) = ending(block) else { return false };
-    last_match
-        .is_none_or(|start| last_literals >= LAST_LITERALS_MIN && start + LAST_MATCH_MARGIN <= block_len_max)
+/// Whether a compressed block has output and obeys the end-of-block rules. As in liblz4, the margin of the last match
+/// counts from `block_len_max`, and not from the end of the output.
+fn is_readable(block: &[u8], block_len_max: usize) -> bool {
+    match ending(block) {
+        Some((Some(last_match), last_literals)) => {
+            last_literals >= LAST_LITERALS_MIN && last_match + LAST_MATCH_MARGIN <= block_len_max
+        }
+        Some((None, literals)) => literals > 0,
+        None => false,
+    }
 }
 
 /// The output position of a block's last match, and the number of literals after it. `None` if the block is truncated.
