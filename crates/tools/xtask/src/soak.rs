@@ -73,7 +73,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
     let start = Instant::now();
     for campaign in chosen.iter().filter(|_| !options.list) {
         let before = revision()?;
-        if !options.is_due(results.status(campaign.name, &before)) {
+        let status = results.status(campaign.name, &before);
+        if !options.is_due(status) {
             continue;
         }
         if !options.fits(campaign, start.elapsed()) {
@@ -81,6 +82,9 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
             continue;
         }
         println!("==> {}: {} (about {} min)", campaign.name, campaign.what, campaign.minutes);
+        if status == Status::Failed {
+            runner.keep_failed_log(campaign)?;
+        }
         let begun = Instant::now();
         results.begin(campaign.name)?;
         let result = runner.run(campaign).inspect_err(|error| println!("{}: {error:#}", campaign.name));
@@ -150,18 +154,24 @@ struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Runs a campaign with its output in a file of its name.
-    fn run(&self, campaign: &Campaign) -> anyhow::Result<()> {
-        let path = self.directory.join(format!("{}.log", campaign.name));
-        let result = self.run_logged(&campaign.work, &path);
-        if result.is_err() {
-            // The next run overwrites the log, which has the failure's seed.
-            fs::copy(&path, path.with_extension("failed.log")).with_context(|| path.display().to_string())?;
-        }
-        result
+    fn log_path(&self, campaign: &Campaign) -> PathBuf {
+        self.directory.join(format!("{}.log", campaign.name))
     }
 
-    fn run_logged(&self, work: &Work, path: &Path) -> anyhow::Result<()> {
+    /// Sets the log of a failed or interrupted run aside, since it has the seed and the next run would overwrite it.
+    fn keep_failed_log(&self, campaign: &Campaign) -> anyhow::Result<()> {
+        let path = self.log_path(campaign);
+        if path.exists() {
+            fs::rename(&path, path.with_extension("failed.log"))
+                .with_context(|| path.display().to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Runs a campaign with its output in a file of its name.
+    fn run(&self, campaign: &Campaign) -> anyhow::Result<()> {
+        let path = &self.log_path(campaign);
+        let work = &campaign.work;
         let log = File::create(path).with_context(|| path.display().to_string())?;
         let mut command = self.command(work)?;
         // A campaign that lacks a tool has shown nothing.
