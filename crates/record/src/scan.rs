@@ -58,6 +58,10 @@ impl<'a> Stream<'a> {
         self.decompressor.produced()
     }
 
+    pub(crate) fn has_several_gzip_members(&self) -> bool {
+        self.decompressor.has_several_gzip_members()
+    }
+
     /// Returns the decompressor's memory, so that the next decompressor can reuse it.
     pub(crate) fn into_memory(self) -> CodecMemory {
         self.decompressor.into_memory()

@@ -249,7 +249,7 @@ pub fn validate_with<'a>(
         max_timestamp,
         max_timestamp_offset_delta,
         is_misnumbered: walk.is_misnumbered,
-        needs_recompression: codec == Codec::Lz4 && lz4::has_unreadable_block(batch.payload()),
+        needs_recompression: walk.needs_recompression,
         decompressed_bytes,
     })
 }
@@ -315,8 +315,12 @@ fn walk_records(
     let mut records = Stream::new(decompressor);
     let walk = walk_stream(&mut records, batch, options);
     let decompressed_bytes = records.produced();
+    let has_several_members = records.has_several_gzip_members();
     *memory = records.into_memory();
-    Ok((walk?, decompressed_bytes))
+    let mut walk = walk?;
+    walk.needs_recompression =
+        has_several_members || (codec == Codec::Lz4 && lz4::has_unreadable_block(payload));
+    Ok((walk, decompressed_bytes))
 }
 
 fn walk_stream(
@@ -349,6 +353,7 @@ struct Walk {
     max_timestamp: Timestamp,
     max_timestamp_offset_delta: i32,
     is_misnumbered: bool,
+    needs_recompression: bool,
 }
 
 impl Walk {
@@ -396,6 +401,7 @@ impl Walk {
             max_timestamp: Timestamp(i64::MIN),
             max_timestamp_offset_delta: 0,
             is_misnumbered: false,
+            needs_recompression: false,
         }
     }
 

@@ -1,12 +1,9 @@
 //! Decompression piece by piece, with a limit on what comes out.
 
+mod gzip;
 pub(crate) mod lz4;
 pub(crate) mod snappy;
 mod zstd;
-
-use std::io::{ErrorKind, Read};
-
-use flate2::bufread::MultiGzDecoder;
 
 use crate::compression::Codec;
 use crate::error::CodecError;
@@ -49,7 +46,7 @@ pub struct Decompressor<'a> {
 
 enum Engine<'a> {
     Plain(&'a [u8]),
-    Gzip(Box<MultiGzDecoder<&'a [u8]>>, usize),
+    Gzip(Box<gzip::Decoder<'a>>),
     Snappy(snappy::Decoder<'a>),
     Lz4(lz4::Decoder<'a>),
     Zstd(Box<zstd::Decoder<'a>>),
@@ -92,7 +89,7 @@ impl<'a> Decompressor<'a> {
         }
         let engine = match codec {
             Codec::None => Engine::Plain(input),
-            Codec::Gzip => Engine::Gzip(Box::new(MultiGzDecoder::new(input)), input.len()),
+            Codec::Gzip => Engine::Gzip(Box::new(gzip::Decoder::new(input))),
             Codec::Snappy => Engine::Snappy(snappy::Decoder::new(input)?),
             Codec::Lz4 => Engine::Lz4(lz4::Decoder::new(input)?),
             Codec::Zstd => Engine::Zstd(Box::new(zstd::Decoder::new(input, zstd.take())?)),
@@ -109,7 +106,7 @@ impl<'a> Decompressor<'a> {
         let (buffer, codec) = (&mut self.buffer, self.codec);
         self.piece = match &mut self.engine {
             Engine::Plain(rest) => plain_piece(rest),
-            Engine::Gzip(decoder, len) => gzip_piece(decoder, *len, buffer)?,
+            Engine::Gzip(decoder) => decoder.piece(buffer)?,
             Engine::Snappy(decoder) => decoder.piece(buffer, room).map_err(|e| e.of(codec, self.limit))?,
             Engine::Lz4(decoder) => decoder.piece(buffer, room).map_err(|e| e.of(codec, self.limit))?,
             Engine::Zstd(decoder) => decoder.piece(buffer)?,
@@ -134,6 +131,11 @@ impl<'a> Decompressor<'a> {
     /// How many bytes all pieces so far have together.
     pub fn produced(&self) -> u64 {
         self.produced
+    }
+
+    /// Whether the input so far has had more than one gzip member. librdkafka reads only the first.
+    pub(crate) fn has_several_gzip_members(&self) -> bool {
+        matches!(&self.engine, Engine::Gzip(decoder) if decoder.is_past_first_member())
     }
 
     /// Stops the decompression, finished or not, and returns its buffers for the next one.
@@ -181,22 +183,6 @@ fn plain_piece<'a>(rest: &mut &'a [u8]) -> Piece<'a> {
     match std::mem::take(rest) {
         [] => Piece::End,
         bytes => Piece::Input(bytes),
-    }
-}
-
-fn gzip_piece<'a>(
-    decoder: &mut MultiGzDecoder<&'a [u8]>,
-    input_len: usize,
-    buffer: &mut Vec<u8>,
-) -> Result<Piece<'a>, CodecError> {
-    match decoder.read(first_piece(buffer)) {
-        Ok(0) => Ok(Piece::End),
-        Ok(len) => Ok(Piece::Buffer(0, len)),
-        Err(e) if e.kind() == ErrorKind::UnexpectedEof => Err(CodecError::Truncated { codec: Codec::Gzip }),
-        Err(_) => {
-            let position = input_len - decoder.get_ref().len();
-            Err(CodecError::Corrupt { codec: Codec::Gzip, position })
-        }
     }
 }
 

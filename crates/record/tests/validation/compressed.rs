@@ -242,6 +242,20 @@ fn an_empty_lz4_block_needs_recompression() {
 }
 
 #[test]
+fn a_batch_of_several_gzip_members_needs_recompression() {
+    let records = Raw::small(3).payload;
+    let (first, second) = records.split_at(5);
+    for members in [&[&records[..]][..], &[first, second], &[&[], &records], &[&records, &[]]] {
+        let payload = members.iter().flat_map(|member| compress(Codec::Gzip, member).unwrap()).collect();
+        let bytes = Raw::small(3).with_payload(Codec::Gzip, payload).bytes();
+        let valid = validate(&bytes, &options()).unwrap();
+        assert_eq!(valid.needs_recompression, members.len() > 1, "{members:?}");
+        let rewritten = recompress(&valid.batch, Codec::Gzip.into(), u64::MAX, usize::MAX).unwrap();
+        assert!(!validate(&rewritten, &options()).unwrap().needs_recompression, "{members:?}");
+    }
+}
+
+#[test]
 fn lz4_checksums_and_sizes_are_checked() {
     let records = Raw::small(50).payload;
     let frame = |block: bool, content: bool, size: Option<u64>| {
