@@ -10,6 +10,7 @@ mod work;
 use std::env;
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -83,7 +84,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
         }
         println!("==> {}: {} (about {} min)", campaign.name, campaign.what, campaign.minutes);
         if status == Status::Failed {
-            runner.keep_failed_log(campaign)?;
+            let log = runner.log_path(campaign);
+            keep_failed_log(&log).with_context(|| log.display().to_string())?;
         }
         let begun = Instant::now();
         results.begin(campaign.name)?;
@@ -147,6 +149,16 @@ fn remove_test_variables(command: &mut Command, inherited: impl Iterator<Item = 
     }
 }
 
+/// Appends the log of a failed or interrupted run to those of earlier ones. It has the seed, and the next run
+/// overwrites it.
+fn keep_failed_log(log: &Path) -> io::Result<()> {
+    if log.exists() {
+        let mut kept = File::options().create(true).append(true).open(log.with_extension("failed.log"))?;
+        io::copy(&mut File::open(log)?, &mut kept)?;
+    }
+    Ok(())
+}
+
 struct Runner<'a> {
     workspace: &'a Workspace,
     directory: &'a Path,
@@ -156,16 +168,6 @@ struct Runner<'a> {
 impl Runner<'_> {
     fn log_path(&self, campaign: &Campaign) -> PathBuf {
         self.directory.join(format!("{}.log", campaign.name))
-    }
-
-    /// Sets the log of a failed or interrupted run aside, since it has the seed and the next run would overwrite it.
-    fn keep_failed_log(&self, campaign: &Campaign) -> anyhow::Result<()> {
-        let path = self.log_path(campaign);
-        if path.exists() {
-            fs::rename(&path, path.with_extension("failed.log"))
-                .with_context(|| path.display().to_string())?;
-        }
-        Ok(())
     }
 
     /// Runs a campaign with its output in a file of its name.
@@ -269,6 +271,19 @@ mod tests {
         assert_eq!(due("soak --minutes 10"), [false; 4]);
         assert_eq!(due("soak --keep-outdated"), [true, true, false, false]);
         assert_eq!(due("soak --again"), [true; 4]);
+    }
+
+    #[test]
+    fn an_interrupted_rerun_does_not_replace_the_log_of_a_failure() {
+        let directory = tempfile::tempdir().unwrap();
+        let log = directory.path().join("upgrade-0.4.log");
+        keep_failed_log(&log).unwrap();
+        for output in ["seed 7 failed\n", "compiling\n"] {
+            fs::write(&log, output).unwrap();
+            keep_failed_log(&log).unwrap();
+        }
+        let kept = fs::read_to_string(directory.path().join("upgrade-0.4.failed.log")).unwrap();
+        assert_eq!(kept, "seed 7 failed\ncompiling\n");
     }
 
     #[test]
