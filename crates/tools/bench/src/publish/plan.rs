@@ -21,6 +21,8 @@ pub(super) const RUNS: &[&[&str]] = &[
         "--rows=capped-sustained",
         "--volume-fs=xfs",
         "--skip=1000 partitions,100 KB,1 MB",
+        // These rows compare file systems. Kafka's figures for them can show a shortage of CPU instead.
+        "--without=kafka",
         "--passes=2",
         "--first-pass=none",
         "--no-fill",
