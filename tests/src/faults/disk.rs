@@ -39,6 +39,8 @@ for disk in disks:
 ";
 /// Unmounts its first argument when its standard input is closed, also if the owner of the disk has died.
 const KEEP: &str = "trap '' INT TERM HUP; read -r _; umount --lazy -- \"$1\"";
+/// Ends when no loop device uses the image. Its arguments are the program `losetup` and the image.
+const UNTIL_RELEASED: &str = r#"while [ -n "$("$1" --associated "$2")" ]; do sleep 0.01; done"#;
 
 /// A separate file system, mounted as long as this value exists.
 #[derive(Debug)]
@@ -80,6 +82,10 @@ impl Disk {
         // Removing the directory detaches all copies.
         let renewed = fs::remove_dir(&self.at).and_then(|()| fs::create_dir(&self.at));
         renewed.map_err(HarnessError::io("renew a directory to mount on"))?;
+        // A detached copy can still be in use for a moment, and `mount` would then return the failed file system.
+        let losetup = administration("losetup");
+        let mut wait = Command::new("sh");
+        run(wait.args(["-c", UNTIL_RELEASED, "sh"]).arg(losetup.get_program()).arg(&self.image))?;
         self.mount()
     }
 
@@ -207,8 +213,11 @@ mod tests {
         let disk = Disk::make(dir.path().join("image"), dir.path().join("disk")).unwrap();
         let mut unshare = administration("unshare");
         // The first namespace has an ordinary copy. The second belongs to another user namespace, so its copy is locked.
-        let script = "unshare --map-root-user --mount sh -c 'echo; read -r _'; exit";
-        unshare.args(["--mount", "sh", "-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        // A process in it uses that copy for another second.
+        let script =
+            "unshare --map-root-user --mount sh -c 'cd \"$DISK\"; echo; sleep 1; cd /; read -r _'; exit";
+        unshare.args(["--mount", "sh", "-c", script]).env("DISK", disk.at());
+        unshare.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut namespace = unshare.spawn().unwrap();
         namespace.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
 
