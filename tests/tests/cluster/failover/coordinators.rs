@@ -71,9 +71,9 @@ async fn a_coordinator_serves_as_soon_as_it_is_named() {
     for client in &clients {
         client.metadata(Some(&[])).await.unwrap();
     }
-    all_serve(&clients).await;
+    all_serve(&clients, &[1, 2, 3]).await;
     cluster.node(3).terminate(60 * SECOND).await.unwrap();
-    all_serve(&clients).await;
+    all_serve(&clients, &[1, 2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,10 +118,17 @@ async fn write_a_long_log(client: &Client, group: &str) {
 }
 
 /// Looks up many keys at once, and sends one request to each coordinator as soon as it is named.
-async fn all_serve(clients: &[Client]) {
+async fn all_serve(clients: &[Client], brokers: &[i32]) {
+    let clients: Vec<_> = clients.iter().cycle().take(48).map(Client::apart).collect();
+    // With the connections open, no handshake gives a coordinator time to get ready after it is named.
+    for client in &clients {
+        for &broker in brokers {
+            let connect = async || client.broker(BrokerId(broker)).await.map_err(|error| error.to_string());
+            wait_for("the client connects", 60 * SECOND, connect).await.unwrap();
+        }
+    }
     let mut lookups = tokio::task::JoinSet::new();
-    for (number, client) in clients.iter().cycle().take(48).enumerate() {
-        let client = client.apart();
+    for (number, client) in clients.into_iter().enumerate() {
         lookups.spawn(async move {
             let key = format!("key-{number}");
             if number % 4 < 2 {
