@@ -21,7 +21,7 @@ pub(super) const RUNS: &[&[&str]] = &[
         "--rows=capped-sustained",
         "--volume-fs=xfs",
         "--skip=1000 partitions,100 KB,1 MB",
-        // These rows compare file systems. Kafka's figures for them can show a shortage of CPU instead.
+        // These rows compare XFS with ext4. On two cores, Kafka can run out of CPU before it reaches the cap.
         "--without=kafka",
         "--passes=2",
         "--first-pass=none",
