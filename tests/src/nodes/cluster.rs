@@ -406,7 +406,14 @@ impl Cluster {
 
     /// A client with short patience, so that a test sees a fault when it happens.
     pub fn client(&self) -> Client {
-        Self::client_of(self.bootstrap())
+        let bootstrap = self.bootstrap();
+        let mut options = Self::client_options();
+        // These timeouts send the client on to the next node. A single node has none, and may just be waiting for the CPU.
+        if bootstrap.len() == 1 {
+            options.connect_timeout = options.request_timeout;
+            options.metadata_timeout = options.request_timeout;
+        }
+        Client::new(bootstrap, options)
     }
 
     /// A client that knows only one node.
@@ -415,7 +422,11 @@ impl Cluster {
     }
 
     pub(crate) fn client_of(bootstrap: Vec<NodeAddress>) -> Client {
-        let options = ClientOptions {
+        Client::new(bootstrap, Self::client_options())
+    }
+
+    fn client_options() -> ClientOptions {
+        ClientOptions {
             client_id: "klamm-tests".to_owned(),
             connect_timeout: Duration::from_secs(1),
             request_timeout: Duration::from_secs(5),
@@ -424,8 +435,7 @@ impl Cluster {
             retry_backoff_max: Duration::from_millis(50),
             operation_timeout: Duration::from_secs(60),
             ..ClientOptions::default()
-        };
-        Client::new(bootstrap, options)
+        }
     }
 
     /// An administrator of the whole cluster.
