@@ -78,8 +78,10 @@ async fn a_coordinator_serves_as_soon_as_it_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_is_not_named_while_it_loads() {
-    let spec =
-        three().with("offsets.topic.num.partitions", "1").with("offsets.topic.replication.factor", "1");
+    let spec = three()
+        .without_pings()
+        .with("offsets.topic.num.partitions", "1")
+        .with("offsets.topic.replication.factor", "1");
     let mut cluster = Cluster::start(&spec.with("min.insync.replicas", "1")).await.unwrap();
     create(&cluster.admin(), "t", 1).await;
     let owner = cluster.admin().group_coordinator("long").await.unwrap();

@@ -31,7 +31,7 @@ async fn delete(verbs: &Verbs, topic: &str) {
 
 #[tokio::test]
 async fn replicas_are_placed_as_operators_ask() {
-    let cluster = Cluster::start(&three().combined()).await.unwrap();
+    let cluster = Cluster::start(&three().without_pings().combined()).await.unwrap();
     steps!(&cluster;
         an_impossible_goal_is_refused_and_a_possible_one_changes_the_factor,
         a_cordoned_broker_gets_no_replicas,
@@ -68,7 +68,8 @@ pub(crate) async fn the_last_voter_stays(cluster: &Cluster) {
 
 #[tokio::test]
 async fn a_throttled_drain_is_healthy_and_can_be_repeated_and_cancelled() {
-    let cluster = Cluster::start(&three().with("klamm.planner.enable", "false").combined()).await.unwrap();
+    let spec = three().without_pings().with("klamm.planner.enable", "false");
+    let cluster = Cluster::start(&spec.combined()).await.unwrap();
     let verbs = Verbs::at(&cluster, 1);
     create_with(&cluster.admin(), "orders", 1, 2).await;
     verbs.rows("partition move orders-0=1,2 --wait").await;
@@ -137,7 +138,7 @@ async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
 
 #[tokio::test]
 async fn a_vote_stays_while_a_voter_that_has_just_died_would_be_needed() {
-    let mut cluster = Cluster::start(&three().combined()).await.unwrap();
+    let mut cluster = Cluster::start(&three().without_pings().combined()).await.unwrap();
     let active = cluster.active_controller().await.unwrap();
     let dead = follower(&cluster).await;
     let verbs = Verbs::at(&cluster, active);

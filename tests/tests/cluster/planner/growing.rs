@@ -42,7 +42,8 @@ async fn stop_two(cluster: &mut Cluster, verbs: &Verbs, partitions: u32) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_brokers_fill_by_themselves_and_are_removed_again() {
-    let mut cluster = Cluster::start(&eager().combined()).await.unwrap();
+    let spec = eager().without_pings().combined();
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     let partitions = create(&cluster.admin(), "orders", 5).await;
     let verbs = Verbs::at(&cluster, 1);
     let writers = Writers::start(
@@ -51,7 +52,7 @@ async fn new_brokers_fill_by_themselves_and_are_removed_again() {
         &partitions,
         Duration::from_millis(50),
     );
-    add_two(&mut cluster, &eager().combined()).await;
+    add_two(&mut cluster, &spec).await;
     until_status(&verbs, "equal counts", |status| is_at_rest(status, &[3; 5])).await;
     assert_eq!(verbs.rows("node remove 5 --dry-run").await.len(), 3);
     verbs.rows("node remove 4 5 --yes").await;
