@@ -26,7 +26,6 @@ const VALUE_BYTES: usize = 20_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn the_newest_record_of_each_key_survives_on_every_replica() {
     let spec = three()
-        .without_pings()
         .with("log.cleaner.backoff.ms", "100")
         .with("log.retention.check.interval.ms", "200")
         .with("auto.leader.rebalance.enable", "false");

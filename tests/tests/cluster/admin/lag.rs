@@ -105,7 +105,7 @@ async fn a_follower_that_is_held_lags_until_it_goes_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_without_a_leader_and_elections_are_counted() {
-    let mut cluster = Cluster::start(&three().without_pings().combined()).await.unwrap();
+    let mut cluster = Cluster::start(&three().combined()).await.unwrap();
     let admin = cluster.admin();
     create(&admin, "orders", 3).await;
     create_with(&admin, "single", 1, 1).await;
@@ -180,7 +180,7 @@ async fn until_short(cluster: &Cluster, expected: [u64; 5]) {
 
 #[tokio::test]
 async fn what_is_short_of_replicas_is_counted_where_it_is_led() {
-    let mut cluster = Cluster::start(&three().without_pings()).await.unwrap();
+    let mut cluster = Cluster::start(&three()).await.unwrap();
     let admin = cluster.admin();
     let assignment = [[1, 2, 3], [1, 3, 2]].map(|replicas| replicas.map(broker).to_vec()).to_vec();
     let topic = NewTopic { assignment, ..NewTopic::named("orders") };

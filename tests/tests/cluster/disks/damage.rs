@@ -120,7 +120,7 @@ async fn wait_repaired(cluster: &Cluster, id: u16, segments: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_that_are_damaged_in_different_places_repair_each_other() {
-    let mut cluster = Cluster::start(&three().without_pings().combined()).await.unwrap();
+    let mut cluster = Cluster::start(&three().combined()).await.unwrap();
     fill(&cluster, &[1, 2, 3]).await;
     let sound = [0, 3, 6, 9].map(|base| fs::read(segment(&cluster, 1, base)).unwrap());
 
@@ -253,8 +253,7 @@ async fn a_reassignment_does_not_remove_the_last_sound_copy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fewer_replicas_do_not_cost_records_whose_damage_is_unknown() {
-    let mut cluster =
-        Cluster::start(&three().without_pings().with("min.insync.replicas", "1")).await.unwrap();
+    let mut cluster = Cluster::start(&three().with("min.insync.replicas", "1")).await.unwrap();
     fill(&cluster, &[1, 2]).await;
     flip(&segment(&cluster, 1, 3), 1000);
     let admin = Admin::new(cluster.client_at(1));
@@ -289,10 +288,8 @@ fn end_of_batches(segment: &PathBuf, count: u16) -> usize {
 
 /// Three nodes on which each of [`GROUPS`] has committed an offset, and a transactional id of that name has begun.
 async fn with_coordinators() -> (Cluster, Vec<TransactionalProducer>) {
-    let spec = three()
-        .without_pings()
-        .with("offsets.topic.num.partitions", "1")
-        .with("transaction.state.log.num.partitions", "1");
+    let spec =
+        three().with("offsets.topic.num.partitions", "1").with("transaction.state.log.num.partitions", "1");
     let cluster = Cluster::start(&spec).await.unwrap();
     crate::cluster::create(&cluster.admin(), "orders", 1).await;
     let mut producers = Vec::new();

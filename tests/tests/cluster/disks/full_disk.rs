@@ -48,7 +48,7 @@ async fn a_leader_whose_disk_is_full_hands_over_until_there_is_room() {
     let test = "a_leader_whose_disk_is_full_hands_over_until_there_is_room";
     let Some(()) = skip::unless(test, disk::available()) else { return };
     // The metadata log is elsewhere.
-    let spec = three().without_pings().on_disks().with("metadata.log.dir", "metadata");
+    let spec = three().on_disks().with("metadata.log.dir", "metadata");
     hands_over(Cluster::start(&spec).await.unwrap(), fill).await;
 }
 
@@ -57,7 +57,7 @@ async fn a_leader_whose_disk_is_full_hands_over_until_there_is_room() {
 async fn a_node_whose_disk_its_records_have_filled_stays_a_controller() {
     let test = "a_node_whose_disk_its_records_have_filled_stays_a_controller";
     let Some(()) = skip::unless(test, disk::available()) else { return };
-    let cluster = Cluster::start(&three().without_pings().on_disks()).await.unwrap();
+    let cluster = Cluster::start(&three().on_disks()).await.unwrap();
     hands_over(cluster, |path| disk::fill_but(path, RESERVE / 2).unwrap()).await;
 }
 

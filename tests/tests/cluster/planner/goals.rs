@@ -138,7 +138,7 @@ async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
 
 #[tokio::test]
 async fn a_vote_stays_while_a_voter_that_has_just_died_would_be_needed() {
-    let mut cluster = Cluster::start(&three().without_pings().combined()).await.unwrap();
+    let mut cluster = Cluster::start(&three().combined()).await.unwrap();
     let active = cluster.active_controller().await.unwrap();
     let dead = follower(&cluster).await;
     let verbs = Verbs::at(&cluster, active);

@@ -11,8 +11,8 @@ use crate::security::PATIENCE;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unclean_election_by_the_controller_is_audited() {
-    let spec = ClusterSpec::default().without_pings().with("klamm.audit.log.file", "audit");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let mut cluster =
+        Cluster::start(&ClusterSpec::default().with("klamm.audit.log.file", "audit")).await.unwrap();
     let configs = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
     let topic = NewTopic {
         assignment: vec![vec![BrokerId(1), BrokerId(2)]],
