@@ -18,7 +18,7 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: klamm
     app.kubernetes.io/name: klamm
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   maxUnavailable: 1
   selector:
@@ -32,7 +32,7 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: klamm
     app.kubernetes.io/name: klamm
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
   annotations:
     helm.sh/resource-policy: keep
 ---
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: klamm
     app.kubernetes.io/name: klamm
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 data:
   # The chart's next upgrade learns from this whether it takes pods away.
   replicas: "3"
@@ -62,7 +62,7 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: klamm
     app.kubernetes.io/name: klamm
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: ["klamm"]}
   - {apiGroups: [""], resources: [pods], verbs: [get], resourceNames: [klamm-0, klamm-1, klamm-2]}
@@ -75,7 +75,7 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: klamm
     app.kubernetes.io/name: klamm
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "klamm"}
 subjects:
   - {kind: ServiceAccount, name: "klamm"}
@@ -89,7 +89,7 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: klamm
     app.kubernetes.io/name: klamm
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   selector: {"app.kubernetes.io/name":"klamm"}
   ports:
@@ -104,7 +104,7 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: klamm
     app.kubernetes.io/name: klamm
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   clusterIP: None
   # Nodes must find each other before any of them can be ready.
@@ -123,7 +123,7 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: klamm
     app.kubernetes.io/name: klamm
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   serviceName: klamm-nodes
   replicas: 3
@@ -164,7 +164,7 @@ spec:
             topologyKey: kubernetes.io/hostname
       containers:
         - name: klamm
-          image: "klamm:0.6.0"
+          image: "klamm:0.7.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

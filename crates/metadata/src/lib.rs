@@ -47,11 +47,11 @@ pub use convert::{
 pub use delta::{MetadataDelta, PartitionStep};
 pub use image::{
     ACL_VERSION, AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL,
-    DELETION_VERSION, FeaturesImage, GROUP_VERSION, IndexedPattern, METADATA_VERSION,
+    DELETION_VERSION, FeaturesImage, GROUP_VERSION, IndexedPattern, KLAMM_VERSION, METADATA_VERSION,
     METADATA_VERSION_LEVELS, MetadataImage, MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage,
-    PartitionCounts, ProducerIdsImage, QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, SECURITY_LEVEL, SHARE_VERSION,
-    STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
-    VALIDATION_VERSION, is_network_acl, supported_features, validation_switch,
+    PartitionCounts, ProducerIdsImage, QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, RELEASE_0_7_LEVEL, SECURITY_LEVEL,
+    SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL,
+    UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, is_network_acl, supported_features, validation_switch,
 };
 pub use image::{AclChange, AclDifference, StoredAcl, Undeletion};
 pub use image::{DefaultsOwner, DeletionDefaults, UncleanDefault};

@@ -20,6 +20,12 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// | 8 | the records that recovery from damage and loss needs, the planner's goals and flags, and tiered storage |
 pub const METADATA_VERSION_LEVELS: (u16, u16) = (1, 8);
 
+/// Klamm's own feature. A release that changes stored data, or a rule that all nodes must share, adds one level.
+pub const KLAMM_VERSION: &str = "klamm.version";
+
+/// The level of [`KLAMM_VERSION`] that enables all that release 0.7.0 adds.
+pub const RELEASE_0_7_LEVEL: u16 = 1;
+
 /// The feature whose level determines which group protocols are allowed: 1 allows that of KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
 
@@ -89,6 +95,7 @@ pub fn supported_features() -> Vec<FeatureRange> {
         range(ACL_VERSION, (0, 1)),
         range(DELETION_VERSION, (0, RELEASE_0_5_LEVEL)),
         range(VALIDATION_VERSION, (0, 1)),
+        range(KLAMM_VERSION, (0, RELEASE_0_7_LEVEL)),
         range(METADATA_VERSION, METADATA_VERSION_LEVELS),
         range(SHARE_VERSION, (0, DEAD_LETTERS_LEVEL)),
         range(STREAMS_VERSION, (0, 1)),
@@ -123,6 +130,11 @@ impl FeaturesImage {
     /// Whether the upgrade to 0.5.0 or later is finalized, so that no node of 0.4.0 can join.
     pub fn is_finalized_for_0_5(&self) -> bool {
         self.level(DELETION_VERSION) >= RELEASE_0_5_LEVEL
+    }
+
+    /// Whether the upgrade to 0.7.0 or later is finalized, so that no node of 0.6.0 can join.
+    pub fn is_finalized_for_0_7(&self) -> bool {
+        self.level(KLAMM_VERSION) >= RELEASE_0_7_LEVEL
     }
 
     /// All features that are on, ordered by name.
