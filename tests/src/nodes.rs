@@ -7,3 +7,4 @@ pub mod node_process;
 pub mod ports;
 pub mod process;
 pub mod single_node;
+mod timeouts;

@@ -15,6 +15,13 @@ from .node import Node, Settings
 from .terminal import Terminal
 from .waiting import wait_for
 
+# The settings of `Timeouts::Long` in tests/src, for scenarios that are not about failure detection.
+LONG_TIMEOUTS = {
+    "broker.session.timeout.ms": 30_000,
+    "controller.quorum.election.timeout.ms": 10_000,
+    "klamm.disk.hang.timeout.ms": 30_000,
+}
+
 
 class Record(NamedTuple):
     topic: str

@@ -4,11 +4,9 @@ import json
 import shutil
 from pathlib import Path
 
-from harness import Cluster, scenario, wait_for
+from harness import LONG_TIMEOUTS, Cluster, scenario, wait_for
 
 TIERED = {"remote.storage.enable": "true"}
-# Pings take most of the CPU of idle nodes.
-WITHOUT_PINGS = {"klamm.broker.silence.timeout.ms": 0}
 REMOTE_ONLY = {**TIERED, "local.retention.ms": 1}
 
 
@@ -30,7 +28,7 @@ def write_remote(cluster: Cluster) -> None:
 
 
 def start_tiered(cluster: Cluster, nodes: int = 1) -> None:
-    cluster.start(nodes, {**cluster.store_settings(), **WITHOUT_PINGS}, voters=1)
+    cluster.start(nodes, {**cluster.store_settings(), **LONG_TIMEOUTS}, voters=1)
     cluster.create("orders", settings=REMOTE_ONLY)
     write_remote(cluster)
 
@@ -153,7 +151,7 @@ def the_newest_object_is_given_up(cluster: Cluster) -> None:
 
 def elect_a_stale_replica_without_the_store(cluster: Cluster) -> Path:
     """Broker 3 gets offsets 0 to 9, and only the store has 10 to 19. Returns where the store is."""
-    cluster.start(3, {**cluster.store_settings(), **WITHOUT_PINGS, "min.insync.replicas": 1}, voters=1)
+    cluster.start(3, {**cluster.store_settings(), **LONG_TIMEOUTS, "min.insync.replicas": 1}, voters=1)
     cluster.create("orders", settings=TIERED)
     cluster.klamm("partition move orders-0=2,3 --wait")
     cluster.write("orders")

@@ -9,19 +9,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientError, ClientOptions, Cluster as Client, NodeAddress, QuorumDescription};
+use klamm_client::{Admin, ClientError, Cluster as Client, NodeAddress, QuorumDescription};
 use klamm_types::BrokerId;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::dedicated;
+pub use super::timeouts::Timeouts;
 use crate::disk::{self, Disk};
 pub use crate::error::HarnessError;
 use crate::network::Network;
 use crate::node_process::{NodeProcess, binary};
 use crate::ports;
-
-const SILENCE_TIMEOUT: &str = "klamm.broker.silence.timeout.ms";
 
 /// The parameters of a cluster.
 #[derive(Clone, Debug)]
@@ -30,6 +29,8 @@ pub struct ClusterSpec {
     pub nodes: u16,
     /// Settings beyond those that every node needs.
     pub settings: Vec<(String, String)>,
+    /// If the test chooses none, a single node gets the long timeouts, since no other node can take over from it.
+    pub timeouts: Option<Timeouts>,
     /// Whether each node's data is on its own [`Disk`], whose power can be cut.
     pub on_disks: bool,
     /// Whether the file of each such disk is on another [`Disk`], which can delay its syncs.
@@ -49,6 +50,7 @@ impl Default for ClusterSpec {
         Self {
             nodes: 3,
             settings: Vec::new(),
+            timeouts: None,
             on_disks: false,
             has_lower_disks: false,
             data_disks: Vec::new(),
@@ -74,18 +76,22 @@ impl ClusterSpec {
         self.with("klamm.registry.listener", "127.0.0.1:{registry}")
     }
 
-    /// Without the pings that find a hung node within a second, for tests in which no node hangs. They are
-    /// half of what an unoptimised node does while it waits.
+    /// With [`Timeouts::Long`], for a test that is not about failure detection and waits for no timeout.
     #[must_use]
-    pub fn without_pings(self) -> Self {
-        self.with(SILENCE_TIMEOUT, "0")
+    pub fn with_long_timeouts(mut self) -> Self {
+        self.timeouts = Some(Timeouts::Long);
+        self
     }
 
-    /// Undoes [`without_pings`](Self::without_pings), for a fault test in an area that has them off.
+    /// With [`Timeouts::Default`], for a fault test or a benchmark that would otherwise get the long ones.
     #[must_use]
-    pub fn with_pings(mut self) -> Self {
-        self.settings.retain(|(name, _)| name != SILENCE_TIMEOUT);
+    pub fn with_default_timeouts(mut self) -> Self {
+        self.timeouts = Some(Timeouts::Default);
         self
+    }
+
+    fn effective_timeouts(&self) -> Timeouts {
+        self.timeouts.unwrap_or(if self.nodes == 1 { Timeouts::Long } else { Timeouts::Default })
     }
 
     /// Ignores `KLAMM_DEDICATED_CONTROLLERS`, for a test that depends on combined nodes or on the ids of the voters.
@@ -102,11 +108,11 @@ impl ClusterSpec {
         self
     }
 
-    /// With a disk of its own for each node's data, for [`Cluster::cut_power`].
+    /// With a disk of its own for each node's data, for [`Cluster::cut_power`]. Its faults need the default timeouts.
     #[must_use]
     pub fn on_disks(mut self) -> Self {
         self.on_disks = true;
-        self
+        self.with_default_timeouts()
     }
 
     /// Like [`on_disks`](Self::on_disks), and for [`Cluster::delay_syncs`].
@@ -201,6 +207,7 @@ pub struct Cluster {
     disks: BTreeMap<u16, Disk>,
     lower_disks: BTreeMap<u16, Disk>,
     network: Network,
+    timeouts: Timeouts,
     // Must be dropped after the nodes, whose files it contains.
     dir: Option<TempDir>,
 }
@@ -225,6 +232,7 @@ impl Cluster {
             disks: BTreeMap::new(),
             lower_disks: BTreeMap::new(),
             network: Network::default(),
+            timeouts: spec.effective_timeouts(),
             dir: Some(dir),
         };
         for id in ids {
@@ -318,7 +326,8 @@ impl Cluster {
         );
         let controllers: Vec<_> =
             self.ports.values().map(|ports| format!("127.0.0.1:{}", ports.voter())).collect();
-        for (name, value) in &spec.settings {
+        let own = spec.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        for (name, value) in self.timeouts.settings().iter().copied().chain(own) {
             let value = &value
                 .replace("{controllers}", &controllers.join(","))
                 .replace("{registry}", &registry.to_string());
@@ -404,38 +413,21 @@ impl Cluster {
         self.lower_disks.get(&id).unwrap_or_else(|| panic!("node {id} has no lower disk")).freeze(period)
     }
 
-    /// A client with short patience, so that a test sees a fault when it happens.
+    /// A client of all nodes.
     pub fn client(&self) -> Client {
         let bootstrap = self.bootstrap();
-        let mut options = Self::client_options();
-        // These timeouts send the client on to the next node. A single node has none, and may just be waiting for the CPU.
-        if bootstrap.len() == 1 {
-            options.connect_timeout = options.request_timeout;
-            options.metadata_timeout = options.request_timeout;
-        }
-        Client::new(bootstrap, options)
+        // Short timeouts send the client on to the next node. A single node has none, and may just be waiting for the CPU.
+        let timeouts = if bootstrap.len() == 1 { Timeouts::Long } else { self.timeouts };
+        Client::new(bootstrap, timeouts.client_options())
     }
 
     /// A client that knows only one node.
     pub fn client_at(&self, id: u16) -> Client {
-        Self::client_of(vec![self.endpoint(id)])
+        Client::new(vec![self.endpoint(id)], self.timeouts.client_options())
     }
 
     pub(crate) fn client_of(bootstrap: Vec<NodeAddress>) -> Client {
-        Client::new(bootstrap, Self::client_options())
-    }
-
-    fn client_options() -> ClientOptions {
-        ClientOptions {
-            client_id: "klamm-tests".to_owned(),
-            connect_timeout: Duration::from_secs(1),
-            request_timeout: Duration::from_secs(5),
-            metadata_timeout: Duration::from_millis(500),
-            retry_backoff: Duration::from_millis(5),
-            retry_backoff_max: Duration::from_millis(50),
-            operation_timeout: Duration::from_secs(60),
-            ..ClientOptions::default()
-        }
+        Client::new(bootstrap, Timeouts::Default.client_options())
     }
 
     /// An administrator of the whole cluster.

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use klamm_client::{ClientOptions, Cluster as Client, NodeAddress};
 
+use super::timeouts::Timeouts;
 use crate::error::HarnessError;
 use crate::http::{Http, Response};
 use crate::ports;
@@ -29,14 +30,16 @@ pub struct SingleNode {
 
 impl SingleNode {
     /// Starts node 1 with its log beside `data`, and waits until it is ready. `program` is a command that ends with the
-    /// path of `klamm`. The settings in `more` replace those of the harness.
+    /// path of `klamm`. The settings in `more` replace those of the harness, which include the long timeouts.
     pub fn start(program: Command, data: &Path, more: &[(&str, &str)]) -> Result<Self, HarnessError> {
         let roles = [
             ("node.id", "1"),
             ("process.roles", "broker,controller"),
             ("controller.listener.names", "CONTROLLER"),
         ];
-        Self::spawn(server_command(program, &roles), data, ports::free_array()?, more)
+        let mut server = server_command(program, &roles);
+        add_overrides(&mut server, Timeouts::Long.settings());
+        Self::spawn(server, data, ports::free_array()?, more)
     }
 
     /// Starts node 1 of a settings file. Only its addresses and its directory are replaced.

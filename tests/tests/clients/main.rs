@@ -29,7 +29,7 @@ use klamm_tests::cluster::ClusterSpec;
 /// every client's topic.
 fn three() -> ClusterSpec {
     ClusterSpec::default()
-        .without_pings()
+        .with_long_timeouts()
         .with("default.replication.factor", "3")
         .with("min.insync.replicas", "2")
         .with("num.partitions", &work::PARTITIONS.to_string())

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klamm_client::{Acks, ProducerOptions};
-use klamm_tests::cluster::{Cluster, NodeRoles, wait_for};
+use klamm_tests::cluster::{Cluster, ClusterSpec, NodeRoles, wait_for};
 use klamm_tests::setup;
 use klamm_tests::workload::{Fate, Writers, assert_nothing_lost, number_of, read_all};
 use klamm_types::TopicPartition;
@@ -12,9 +12,14 @@ use klamm_types::TopicPartition;
 use crate::cluster::disks::directories::until_written;
 use crate::cluster::{SECOND, create, three};
 
+/// The restarted quorum waits for its election timeout, so that one stays at its default.
+fn spec() -> ClusterSpec {
+    three().with_long_timeouts().with("controller.quorum.election.timeout.ms", "1000")
+}
+
 #[tokio::test]
 async fn all_brokers_are_released_and_return_with_their_records() {
-    let spec = three().without_pings();
+    let spec = spec();
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.add_node(&spec, 4, NodeRoles::Broker).unwrap();
     cluster.wait_ready().await.unwrap();
@@ -34,7 +39,7 @@ async fn all_brokers_are_released_and_return_with_their_records() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_with_acks_1_survive_although_their_next_leader_stops_too() {
-    let mut cluster = Cluster::start(&three().without_pings()).await.unwrap();
+    let mut cluster = Cluster::start(&spec()).await.unwrap();
     let partitions = create(&cluster.admin(), "orders", 12).await;
     let options = ProducerOptions { acks: Acks::Leader, ..ProducerOptions::default() };
     let pause = Duration::from_millis(2);

@@ -89,7 +89,7 @@ async fn under_load(cluster: &Cluster, check: impl Future<Output = ()>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn charts_have_every_figure_and_a_gap_while_the_node_is_paused() {
     let store = TestStore::directory().unwrap();
-    let mut cluster = Cluster::start(&store.configure(spec())).await.unwrap();
+    let mut cluster = Cluster::start(&store.configure(spec().with_default_timeouts())).await.unwrap();
     let browser = open(&cluster, "remote.storage.enable=true\nlocal.retention.ms=1").await;
     under_load(&cluster, async {
         for path in [TOPIC, "/cluster", "/group?id=billing"] {

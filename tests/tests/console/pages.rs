@@ -48,7 +48,7 @@ pub(crate) async fn script(test: &str, file: &str, console: &Browser) -> Option<
 #[tokio::test(flavor = "multi_thread")]
 async fn people_find_their_way_with_keys_only() {
     let spec = ClusterSpec::default()
-        .without_pings()
+        .with_long_timeouts()
         .with("group.initial.rebalance.delay.ms", "0")
         .with("default.replication.factor", "3")
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")

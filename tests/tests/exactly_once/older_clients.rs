@@ -72,7 +72,10 @@ async fn an_unknown_producer_begins_with_sequence_0_if_it_has_an_epoch_for_each_
 #[ignore = "waits twice for the cluster to settle, half a minute in all"]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_minimum_of_in_sync_replicas_grows_with_the_coordinators_topic() {
-    let mut cluster = Cluster::start(&three().with("transaction.state.log.min.isr", "3")).await.unwrap();
+    let mut cluster =
+        Cluster::start(&three().with_long_timeouts().with("transaction.state.log.min.isr", "3"))
+            .await
+            .unwrap();
     cluster.node(3).terminate(PATIENCE).await.unwrap();
     let admin = klamm_client::Admin::new(cluster.client_at(1));
     LifecycleAdmin::new(admin.clone()).unregister_broker(BrokerId(3)).await.unwrap();

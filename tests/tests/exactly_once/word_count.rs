@@ -29,7 +29,7 @@ async fn kafka_streams_counts_each_word_once_though_an_instance_is_killed() {
     let compiled =
         spawn_blocking(|| JavaProgram::compile(jars, &sources("streams").join("WordCount.java"))).await;
     let Some(program) = skip::unless(test, compiled.unwrap()) else { return };
-    let cluster = Cluster::start(&three().without_pings()).await.unwrap();
+    let cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     create(&cluster, &["lines", "counts"], PARTITIONS, 3).await;
 
     let start = |name: &str| {

@@ -57,7 +57,7 @@ async fn kcat_reads_with_a_group(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_usual_first_exercise() {
     let Some(python) = skip::unless("the_usual_first_exercise", python().await) else { return };
-    let cluster = Cluster::start(&three().without_pings()).await.unwrap();
+    let cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     create(&cluster, TOPIC, 2, 3).await;
     let bootstrap = bootstrap(&cluster);
     let member = |group: &str| {

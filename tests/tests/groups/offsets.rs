@@ -25,7 +25,7 @@ const HOUR_MS: i64 = 3_600_000;
 async fn the_lag_of_a_group_is_a_metric_in_records_and_in_time() {
     // Each node has the only replica of one partition.
     const NODES: u16 = 3;
-    let spec = ClusterSpec { nodes: NODES, ..ClusterSpec::default() }.without_pings();
+    let spec = ClusterSpec { nodes: NODES, ..ClusterSpec::default() }.with_long_timeouts();
     let cluster = Cluster::start(&spec.with("offsets.topic.num.partitions", "1")).await.unwrap();
     create(&cluster, TOPIC, 3, 1).await;
     let (admin, producer) = (cluster.admin(), Producer::new(cluster.client(), ProducerOptions::default()));

@@ -41,6 +41,7 @@ impl Bed {
     /// A node with the topics "good", "t" and "compacted", of one partition each.
     pub(crate) async fn start() -> Self {
         let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
+            .with_default_timeouts()
             .with("group.initial.rebalance.delay.ms", "0")
             .with("klamm.client.metrics.export", "prometheus")
             .with("transaction.state.log.num.partitions", "1");

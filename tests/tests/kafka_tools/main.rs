@@ -88,7 +88,8 @@ async fn our_tools_by_kafkas_names_print_what_kafkas_do() {
 fn spec() -> ClusterSpec {
     ClusterSpec::default()
         .combined()
-        .without_pings()
+        // The tools print the other timeouts, so they keep their defaults.
+        .with("klamm.broker.silence.timeout.ms", "0")
         .with("klamm.leader.rebalance.settle.ms", "3600000")
         .with("klamm.planner.enable", "false")
 }

@@ -30,7 +30,7 @@ use crate::manual::shell::Shell;
 async fn the_commands_of_each_page_succeed() {
     // Like `klamm dev`, it has a registry, and a directory as its object store.
     let store = TestStore::directory().unwrap();
-    let spec = ClusterSpec::default().without_pings().with_registry();
+    let spec = ClusterSpec::default().with_long_timeouts().with_registry();
     let spec = store.settings().into_iter().fold(spec, |spec, (name, value)| spec.with(name, value));
     let cluster = Cluster::start(&spec).await.unwrap();
     let is_run_here = |page: &Page| {

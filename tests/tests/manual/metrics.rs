@@ -51,7 +51,7 @@ async fn the_reference_of_metrics_is_up_to_date() {
     let store = TestStore::directory().unwrap();
     let spec =
         store.configure(ClusterSpec::default()).with_registry().with("offsets.topic.num.partitions", "1");
-    let spec = spec.with("share.coordinator.state.topic.num.partitions", "1");
+    let spec = spec.with_long_timeouts().with("share.coordinator.state.topic.num.partitions", "1");
     let mut cluster = Cluster::start(&spec.with("log.cleaner.backoff.ms", "100").combined()).await.unwrap();
     let shell = Shell::new(&cluster.endpoint(1).to_string());
     shell.run(LOAD, &[]).await.unwrap();

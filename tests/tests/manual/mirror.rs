@@ -119,7 +119,6 @@ async fn a_standby_is_rehearsed_takes_over_and_hands_back() {
 
 fn small(spec: ClusterSpec) -> ClusterSpec {
     ClusterSpec { nodes: 1, ..spec }
-        .without_pings()
         .with("offsets.topic.num.partitions", "1")
         .with("group.initial.rebalance.delay.ms", "0")
 }

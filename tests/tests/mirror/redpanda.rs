@@ -55,7 +55,7 @@ const UNKNOWN_CONFIG: &str = "message.timestamp.after.max.ms";
 
 #[tokio::test]
 async fn topics_migrate_without_exclusions_and_go_back_without_a_config_that_the_source_lacks() {
-    let mut sites = Sites::start(nodes(1).without_pings(), nodes(1).without_pings()).await;
+    let mut sites = Sites::start(nodes(1), nodes(1)).await;
     let (mock, _tasks) = start_mock(sites.source.endpoint(1)).await;
     sites.mirror = Mirror::new(&[mock], &sites.target.bootstrap(), &[("refresh.interval.ms", "500")]);
     let Sites { source, target, mirror } = &sites;

@@ -19,7 +19,6 @@ use crate::mirror::sites::{
 #[tokio::test]
 async fn a_topic_moves_with_its_offsets_settings_and_rules() {
     let spec = nodes(1)
-        .without_pings()
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:ANONYMOUS");
     let sites = Sites::start(spec.clone().with("log.retention.ms", "-1"), spec).await;

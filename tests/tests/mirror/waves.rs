@@ -14,7 +14,6 @@ use crate::mirror::sites::{PATIENT, Sites, commit, create, nodes, rows, until, u
 #[tokio::test]
 async fn each_wave_keeps_its_offsets_and_rights() {
     let spec = nodes(1)
-        .without_pings()
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:ANONYMOUS");
     let source = spec.clone().with("group.share.max.record.lock.duration.ms", "120000");

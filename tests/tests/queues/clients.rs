@@ -37,7 +37,7 @@ async fn librdkafka_and_franz_go_work_through_queues() {
     let librdkafka = skip::unless(&format!("{test} (librdkafka)"), python).map(Client::Librdkafka);
     let franz_go = skip::unless(&format!("{test} (franz-go)"), go).map(Client::FranzGo);
     let spec = nodes(3)
-        .without_pings()
+        .with_long_timeouts()
         .with("group.share.min.record.lock.duration.ms", "1000")
         .with("group.share.record.lock.duration.ms", "60000")
         .with("group.share.assignment.interval.ms", "0")

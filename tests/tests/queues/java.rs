@@ -27,7 +27,7 @@ async fn java(test: &str, class: &str) -> Option<Command> {
 async fn run_scenarios(test: &str, scenarios: &[&str]) {
     let Some(mut command) = java(test, "ShareScenarios").await else { return };
     let spec = nodes(3)
-        .without_pings()
+        .with_long_timeouts()
         .with("group.share.min.record.lock.duration.ms", "1000")
         .with("group.share.assignment.interval.ms", "0")
         .with("group.share.min.heartbeat.interval.ms", "500")

@@ -47,7 +47,7 @@ fn order() -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn serializers_read_what_the_others_and_the_command_line_write() {
     let drivers = drivers();
-    let mut cluster = start(ClusterSpec::default().without_pings()).await;
+    let mut cluster = start(ClusterSpec::default().with_long_timeouts()).await;
     cluster.wait_ready().await.unwrap();
     let terminal = Terminal::new(&cluster.endpoint(1));
     // The first change creates the topic, whose leader is the writer.

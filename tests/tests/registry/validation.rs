@@ -35,7 +35,7 @@ fn strategy_class(strategy: &str) -> String {
 /// Starts three nodes. Node 1 leads the validated topics, the tests register schemas at node 2, and node 3
 /// has the only replica of the registry's topic.
 async fn three_nodes() -> Cluster {
-    let spec = ClusterSpec::default().without_pings().with("transaction.state.log.num.partitions", "1");
+    let spec = ClusterSpec::default().with_long_timeouts().with("transaction.state.log.num.partitions", "1");
     let cluster = start(spec).await;
     let configs = setup::configs(&[("cleanup.policy", "compact")]);
     let topic = NewTopic { assignment: vec![vec![BrokerId(3)]], configs, ..NewTopic::named(TOPIC) };

@@ -69,7 +69,7 @@ async fn a_key_whose_tombstone_came_and_went_while_uploads_were_down_is_not_rest
 #[tokio::test]
 async fn a_new_replica_joins_a_tiered_topic_whose_local_records_were_once_compacted() {
     let store = TestStore::directory().unwrap();
-    let cluster = Cluster::start(&spec(2, &store, &EAGER_CLEANER)).await.unwrap();
+    let cluster = Cluster::start(&spec(2, &store, &EAGER_CLEANER).with_long_timeouts()).await.unwrap();
     let topic = create(&cluster, &store, "state", &[1], &[COMPACT]).await;
     topic.produce(0..35).await;
     delete_first_key(&topic, 35).await;

@@ -51,7 +51,7 @@ async fn faults_of_nodes_and_store_lose_no_record_and_leave_no_object() {
 async fn campaign(count: usize, outage: Duration) {
     let Some(store) = TestStore::minio("tiered_storage_among_faults").unwrap() else { return };
     // Each check would let the writers expire, because of their old timestamps. Their retries would then be duplicates.
-    let spec = nodes(3, &store).with_pings().with("log.retention.check.interval.ms", "3600000");
+    let spec = nodes(3, &store).with("log.retention.check.interval.ms", "3600000");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let mut topics = Vec::new();
     for name in TOPICS {

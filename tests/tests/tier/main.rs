@@ -35,7 +35,6 @@ const PATIENCE: Duration = Duration::from_secs(90);
 fn nodes(count: u16, store: &TestStore) -> ClusterSpec {
     let replicas = count.to_string();
     let spec = ClusterSpec { nodes: count, ..ClusterSpec::default() }
-        .without_pings()
         .with("default.replication.factor", &replicas)
         .with("offsets.topic.num.partitions", "2")
         .with("offsets.topic.replication.factor", &replicas)

@@ -41,7 +41,7 @@ async fn until_uploaded(topic: &Topic, end: i64) {
 async fn no_replica_loses_records_to_a_store_that_is_wrong_or_turned_off() {
     let store = TestStore::directory().unwrap();
     let settings = [("follower.fetch.last.tiered.offset.enable", "true"), ("klamm.trash.retention.ms", "0")];
-    let mut cluster = Cluster::start(&spec(3, &store, &settings)).await.unwrap();
+    let mut cluster = Cluster::start(&spec(3, &store, &settings).with_long_timeouts()).await.unwrap();
     Box::pin(a_broker_with_another_store_neither_leads_nor_trims(&mut cluster, &store)).await;
     Box::pin(a_follower_that_was_down_when_tiering_ended_deletes_nothing_as_leader(&mut cluster, &store))
         .await;

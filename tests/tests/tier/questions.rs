@@ -41,8 +41,10 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
         return;
     };
     let store = TestStore::directory().unwrap();
-    let spec =
-        nodes(2, &store).with("log.retention.minutes", "4").with("klamm.trash.retention.ms", "86400000");
+    let spec = nodes(2, &store)
+        .with_long_timeouts()
+        .with("log.retention.minutes", "4")
+        .with("klamm.trash.retention.ms", "86400000");
     let cluster = Cluster::start(&spec).await.unwrap();
     let settings =
         [("remote.storage.enable", "true"), ("retention.ms", "-1"), ("local.retention.bytes", "1")];

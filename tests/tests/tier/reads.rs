@@ -198,7 +198,7 @@ async fn a_directory_serves_consumers_and_a_share_group_with_dead_letters() {
 #[tokio::test(flavor = "multi_thread")]
 async fn s3_serves_consumers_of_every_replica_and_its_faults_skip_nothing() {
     let Some(store) = TestStore::minio("s3_serves_consumers_of_every_replica").unwrap() else { return };
-    let mut cluster = Cluster::start(&nodes(3, &store)).await.unwrap();
+    let mut cluster = Cluster::start(&nodes(3, &store).with_long_timeouts()).await.unwrap();
     let at = both_tiers_give_the_same_answers(&cluster).await;
     let before = answers(&cluster, &at).await;
     let leader = cluster.client().leader(&at).await.unwrap();

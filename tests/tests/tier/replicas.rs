@@ -135,7 +135,7 @@ async fn committed_keys(cluster: &Cluster, topic: &Topic, last: i64) -> Vec<(i64
 #[tokio::test]
 async fn a_new_replica_copies_only_the_local_records_and_can_lead() {
     let store = TestStore::directory().unwrap();
-    let cluster = Cluster::start(&spec(3, &store, &[ONLY_AT_ROLLS])).await.unwrap();
+    let cluster = Cluster::start(&spec(3, &store, &[ONLY_AT_ROLLS]).with_long_timeouts()).await.unwrap();
     let topic = create(&cluster, &store, "events", &[1], &[TRIMMED]).await;
     topic.produce(0..15).await;
     topic.until_offset(OffsetSpec::EarliestLocal, 15).await;
@@ -164,7 +164,7 @@ async fn a_new_replica_copies_only_the_local_records_and_can_lead() {
 async fn a_new_replica_gets_more_producers_than_fit_into_one_message() {
     const PRODUCERS: i64 = 25_000;
     let store = TestStore::directory().unwrap();
-    let mut cluster = Cluster::start(&spec(3, &store, &[ONLY_AT_ROLLS])).await.unwrap();
+    let mut cluster = Cluster::start(&spec(3, &store, &[ONLY_AT_ROLLS]).with_long_timeouts()).await.unwrap();
     let topic = create(&cluster, &store, "events", &[1], &[]).await;
     topic.produce(0..1).await;
     // Recovery finds these batches much sooner than clients could send them.
@@ -197,7 +197,7 @@ async fn a_new_replica_gets_more_producers_than_fit_into_one_message() {
 #[tokio::test]
 async fn an_overtaken_follower_keeps_its_log_until_it_sees_the_store_and_then_leads_without_it() {
     let Some(store) = TestStore::minio("an_overtaken_follower_keeps_its_log").unwrap() else { return };
-    let mut cluster = Cluster::start(&spec(3, &store, &[])).await.unwrap();
+    let mut cluster = Cluster::start(&spec(3, &store, &[]).with_long_timeouts()).await.unwrap();
     let topic = create(&cluster, &store, "events", &[1, 2], &[]).await;
     topic.produce(0..5).await;
     cluster.node(2).kill().unwrap();
@@ -227,7 +227,7 @@ async fn an_overtaken_follower_keeps_its_log_until_it_sees_the_store_and_then_le
 #[tokio::test]
 async fn an_unclean_election_loses_only_what_was_not_uploaded() {
     let store = TestStore::directory().unwrap();
-    let mut cluster = Cluster::start(&spec(3, &store, &[ONLY_AT_ROLLS])).await.unwrap();
+    let mut cluster = Cluster::start(&spec(3, &store, &[ONLY_AT_ROLLS]).with_long_timeouts()).await.unwrap();
     let plain = create(&cluster, &store, "plain", &[1, 2], &[]).await;
     let orders = create(&cluster, &store, "orders", &[1, 2], &[]).await;
     plain.produce(0..3).await;
@@ -268,7 +268,7 @@ async fn an_unclean_election_loses_only_what_was_not_uploaded() {
 #[tokio::test]
 async fn a_stale_leader_waits_for_the_store_and_downloads_a_compacted_topic() {
     let Some(store) = TestStore::minio("a_stale_leader_waits_for_the_store").unwrap() else { return };
-    let mut cluster = Cluster::start(&spec(3, &store, &[])).await.unwrap();
+    let mut cluster = Cluster::start(&spec(3, &store, &[]).with_long_timeouts()).await.unwrap();
     let compacted = create(&cluster, &store, "compacted", &[1, 2], &[("cleanup.policy", "compact")]).await;
     let given_up = create(&cluster, &store, "given-up", &[1, 2], &[]).await;
     given_up.produce(0..2).await;

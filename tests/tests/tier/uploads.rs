@@ -25,7 +25,7 @@ pub(crate) const TRIMMED: [(&str, &str); 2] =
 const COPY_QUOTA: &str = "remote.log.manager.copy.max.bytes.per.second";
 
 async fn start(node_count: u16, store: &TestStore, settings: &[(&str, &str)]) -> (Cluster, Topic) {
-    let cluster = Cluster::start(&nodes(node_count, store)).await.unwrap();
+    let cluster = Cluster::start(&nodes(node_count, store).with_long_timeouts()).await.unwrap();
     let topic = Topic::create(&cluster, store, "events", settings).await;
     (cluster, topic)
 }

@@ -153,7 +153,7 @@ impl Nodes {
         let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
         Ok(match system {
             System::Klamm => {
-                let spec = ClusterSpec { settings, ..ClusterSpec::default() }.without_pings();
+                let spec = ClusterSpec { settings, ..ClusterSpec::default() };
                 Self::Klamm(Cluster::start(&spec).await?)
             }
             System::Kafka => {

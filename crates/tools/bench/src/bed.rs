@@ -126,6 +126,7 @@ impl Bed {
             .with(FIRST_TASK_DELAY.0, FIRST_TASK_DELAY.1);
         theirs.data_disks = data_disks(System::Kafka);
         let mut ours = ClusterSpec { nodes, data_disks: data_disks(System::Klamm), ..ClusterSpec::default() };
+        ours = ours.with_default_timeouts();
         // A trash would keep the files of each pass for a day. A baseline may be too old to have one.
         ours = ours.with("klamm.trash.retention.ms", "0").with("klamm.unknown.settings", "warn");
         for &(name, value) in

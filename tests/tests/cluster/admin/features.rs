@@ -47,7 +47,7 @@ pub(super) async fn a_feature_is_upgraded_only_when_that_is_confirmed(cluster: &
 
 #[tokio::test]
 async fn a_broker_that_runs_or_has_replicas_is_unregistered_only_by_force() {
-    let mut cluster = Cluster::start(&three().without_pings()).await.unwrap();
+    let mut cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     let verbs = Verbs::at(&cluster, 1);
     verbs.rows("topic create orders -p 2 -r 3").await;
     assert!(refusal(&verbs, "cluster unregister 9").await.contains("there is no broker 9"));

@@ -49,7 +49,7 @@ impl Verbs {
 
 #[tokio::test]
 async fn topics_are_created_listed_described_and_deleted() {
-    let cluster = Cluster::start(&three().without_pings()).await.unwrap();
+    let cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     let servers: Vec<_> = cluster.bootstrap().iter().map(ToString::to_string).collect();
     let verbs = Verbs(servers.join(","));
 
@@ -111,7 +111,7 @@ async fn placed(cluster: &Cluster, nodes: &[u16], leader: u16, replicas: &[u16])
 
 #[tokio::test]
 async fn partitions_are_moved_elected_and_drained() {
-    let spec = ClusterSpec::default().without_pings().with("auto.leader.rebalance.enable", "false");
+    let spec = ClusterSpec::default().with_long_timeouts().with("auto.leader.rebalance.enable", "false");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let (verbs, all) = (Verbs::at(&cluster, 1), [1, 2, 3]);
     create_with(&cluster.admin(), "orders", 1, 3).await;

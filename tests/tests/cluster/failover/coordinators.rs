@@ -62,8 +62,7 @@ async fn offsets_are_added_to_a_transaction_before_any_group_was_looked_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_serves_as_soon_as_it_is_named() {
     // No leadership may move between the two requests for a key.
-    let spec =
-        three().with("auto.leader.rebalance.enable", "false").with("broker.session.timeout.ms", "30000");
+    let spec = three().with_long_timeouts().with("auto.leader.rebalance.enable", "false");
     let spec =
         spec.with("offsets.topic.num.partitions", "12").with("transaction.state.log.num.partitions", "12");
     let mut cluster = Cluster::start(&spec).await.unwrap();
@@ -79,7 +78,7 @@ async fn a_coordinator_serves_as_soon_as_it_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_is_not_named_while_it_loads() {
     let spec = three()
-        .without_pings()
+        .with_long_timeouts()
         .with("offsets.topic.num.partitions", "1")
         .with("offsets.topic.replication.factor", "1");
     let mut cluster = Cluster::start(&spec.with("min.insync.replicas", "1")).await.unwrap();

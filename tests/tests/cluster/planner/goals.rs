@@ -31,7 +31,7 @@ async fn delete(verbs: &Verbs, topic: &str) {
 
 #[tokio::test]
 async fn replicas_are_placed_as_operators_ask() {
-    let cluster = Cluster::start(&three().without_pings().combined()).await.unwrap();
+    let cluster = Cluster::start(&three().with_long_timeouts().combined()).await.unwrap();
     steps!(&cluster;
         an_impossible_goal_is_refused_and_a_possible_one_changes_the_factor,
         a_cordoned_broker_gets_no_replicas,
@@ -68,7 +68,7 @@ pub(crate) async fn the_last_voter_stays(cluster: &Cluster) {
 
 #[tokio::test]
 async fn a_throttled_drain_is_healthy_and_can_be_repeated_and_cancelled() {
-    let spec = three().without_pings().with("klamm.planner.enable", "false");
+    let spec = three().with_long_timeouts().with("klamm.planner.enable", "false");
     let cluster = Cluster::start(&spec.combined()).await.unwrap();
     let verbs = Verbs::at(&cluster, 1);
     create_with(&cluster.admin(), "orders", 1, 2).await;
@@ -103,7 +103,7 @@ async fn a_cordoned_broker_gets_no_replicas(cluster: &Cluster) {
 /// In the end, the settings of broker 3 name no controller that exists.
 #[tokio::test]
 async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
-    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.combined();
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with_default_timeouts().combined();
     let mut cluster = Cluster::start(&spec).await.unwrap();
     create_with(&cluster.admin(), "orders", 2, 1).await;
     Verbs::at(&cluster, 1).rows("topic produce orders --value kept").await;

@@ -42,7 +42,7 @@ async fn stop_two(cluster: &mut Cluster, verbs: &Verbs, partitions: u32) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_brokers_fill_by_themselves_and_are_removed_again() {
-    let spec = eager().without_pings().combined();
+    let spec = eager().with_long_timeouts().combined();
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let partitions = create(&cluster.admin(), "orders", 5).await;
     let verbs = Verbs::at(&cluster, 1);

@@ -14,7 +14,9 @@ use crate::cluster::{SECOND, create};
 #[tokio::test]
 async fn a_node_is_ready_once_it_is_in_sync_and_the_next_one_waits_for_that() {
     let mut cluster =
-        Cluster::start(&eager().without_pings().with("klamm.shutdown.timeout.ms", "300000")).await.unwrap();
+        Cluster::start(&eager().with_long_timeouts().with("klamm.shutdown.timeout.ms", "300000"))
+            .await
+            .unwrap();
     let verbs = Verbs::at(&cluster, 3);
     create(&cluster.admin(), "orders", 1).await;
     verbs.rows("config set brokers follower.replication.throttled.rate=1").await;

@@ -44,7 +44,7 @@ async fn librdkafka_reads_from_the_replica_in_its_rack() {
     let python = tokio::task::spawn_blocking(tools::PythonEnvironment::confluent_kafka);
     let Some(python) = skip::unless(test, python.await.unwrap()) else { return };
     let spec = three()
-        .without_pings()
+        .with_long_timeouts()
         .with("broker.rack", "rack{node}")
         .with("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
     let cluster = Cluster::start(&spec).await.unwrap();

@@ -19,7 +19,7 @@ const LAG_TIME_MAX: Duration = Duration::from_secs(5);
 async fn a_partition_that_was_idle_keeps_its_in_sync_set_when_it_is_written_to_again() {
     let lag_ms = LAG_TIME_MAX.as_millis().to_string();
     let cluster =
-        Cluster::start(&three().without_pings().with("replica.lag.time.max.ms", &lag_ms)).await.unwrap();
+        Cluster::start(&three().with_long_timeouts().with("replica.lag.time.max.ms", &lag_ms)).await.unwrap();
     let partitions = create(&cluster.admin(), "orders", 20).await;
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
     write_to_each(&producer, &partitions).await;

@@ -12,7 +12,7 @@ use crate::cluster::{SECOND, three};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_reopen_their_streams_and_stay_in_sync() {
-    let mut cluster = Cluster::start(&three().without_pings()).await.unwrap();
+    let mut cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     let admin = cluster.admin();
     let client = cluster.client();
     let configs = setup::configs(&[("min.insync.replicas", "3")]);

@@ -93,7 +93,7 @@ impl Site {
         theirs = theirs.with("share.coordinator.state.topic.num.partitions", "1");
         theirs.settings.extend(listeners.settings());
         let mut ours = ClusterSpec { nodes: release.nodes, ..ClusterSpec::default() }
-            .without_pings()
+            .with_long_timeouts()
             .with("authorizer.class.name", AUTHORIZER)
             .with("offsets.topic.num.partitions", "3")
             .with("transaction.state.log.num.partitions", "3")

@@ -194,6 +194,7 @@ async fn start_storm(node: NodeAddress, fetched: Arc<AtomicUsize>) -> (JoinSet<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_connects_during_the_start_gets_the_current_acls() {
     let spec = ClusterSpec::default()
+        .with_long_timeouts()
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("allow.everyone.if.no.acl.found", "true");
     let mut cluster = Cluster::start(&spec).await.unwrap();

@@ -111,6 +111,7 @@ async fn brokers_replicate_with_certificates_for_servers_and_move_to_another_aut
     new.issue_server("server", "127.0.0.2");
     let listeners = "PLAINTEXT://127.0.0.1:{client},SSL://127.0.0.2:{client}";
     let spec = ClusterSpec::default()
+        .with_long_timeouts()
         .with("listeners", &format!("{listeners},CONTROLLER://127.0.0.1:{{controller}}"))
         .with("advertised.listeners", listeners)
         .with("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT")

@@ -15,6 +15,7 @@ async fn nodes_link_by_key_stores_and_by_a_scram_password() {
     let login =
         "org.apache.kafka.common.security.scram.ScramLoginModule required username=node password=word;";
     let spec = ClusterSpec::default()
+        .with_long_timeouts()
         .with("listeners", &format!("{listeners},CONTROLLER://127.0.0.1:{{controller}}"))
         .with("advertised.listeners", listeners)
         .with("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,INTERNAL:SSL,CONTROLLER:SASL_PLAINTEXT")

@@ -54,6 +54,8 @@ pub(super) struct Site {
 /// A cluster whose groups notice a change within a second.
 pub(super) fn spec(count: u16, store: &TestStore) -> ClusterSpec {
     let mut spec = nodes(count, store)
+        // Whole clusters restart, which takes too long with the long timeouts. No node hangs, so pings are not needed.
+        .with("klamm.broker.silence.timeout.ms", "0")
         .with("min.insync.replicas", &count.min(2).to_string())
         .with("share.coordinator.state.topic.num.partitions", "1")
         .with("share.coordinator.state.topic.replication.factor", &count.to_string())

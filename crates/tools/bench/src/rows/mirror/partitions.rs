@@ -51,7 +51,7 @@ async fn measure(run: &mut Run<'_>, count: i32) -> anyhow::Result<[f64; 5]> {
     source.create(&topic, count, 1, &[]).await?;
     source.settled(&topic, 1).await?;
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with("klamm.cluster.id", TARGET_ID);
-    let target = Cluster::start(&spec).await?;
+    let target = Cluster::start(&spec.with_default_timeouts()).await?;
     let partitions = partitions_of(&topic, count)?;
     let mirror = mirror_of(&topic, &source, &target.bootstrap())?;
 

@@ -102,7 +102,7 @@ fn report(run: &mut Run<'_>, row: &str, [copier, maker, follower]: &[Contender; 
 
 /// Starts a leader and a follower. With `min.insync.replicas=2`, the high watermark waits for the follower's disk.
 async fn start_follower(topic: &str) -> anyhow::Result<(Cluster, Contender)> {
-    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.without_pings();
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with_default_timeouts();
     let spec = spec.with("broker.session.timeout.ms", "120000");
     let mut pair = Cluster::start(&spec).await?;
     pair.add_node(&spec, 2, NodeRoles::Broker)?;
