@@ -1,5 +1,8 @@
 //! Limits the open connections of all listeners together (`max.connections`).
 
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+
 use tokio::sync::watch;
 
 #[derive(Debug)]
@@ -41,11 +44,27 @@ impl ConnectionSlots {
         TakenSlot(self.0.clone())
     }
 
-    pub(crate) async fn take(&self) -> TakenSlot {
+    /// Polls `accept` only while a slot is free, and takes the slot together with its result. So a listener that waits
+    /// for a client keeps no slot from the other listeners. Cancellation-safe.
+    pub(crate) async fn take_with<T>(
+        &self,
+        mut accept: impl FnMut(&mut Context<'_>) -> Poll<T>,
+    ) -> (TakenSlot, T) {
         let mut changes = self.0.subscribe();
         loop {
-            if let Some(slot) = self.try_take() {
-                return slot;
+            let accepted = poll_fn(|context| {
+                let mut polled = Poll::Ready(None);
+                self.0.send_if_modified(|count| {
+                    if count.open < count.max {
+                        polled = accept(context).map(Some);
+                        count.open += usize::from(polled.is_ready());
+                    }
+                    false
+                });
+                polled
+            });
+            if let Some(accepted) = accepted.await {
+                return (TakenSlot(self.0.clone()), accepted);
             }
             // It cannot fail while `self` has the sender.
             let _: Result<(), watch::error::RecvError> = changes.changed().await;
@@ -70,7 +89,7 @@ mod tests {
         let slots = ConnectionSlots::new(2);
         let [first, second] = [(); 2].map(|()| slots.try_take().unwrap());
         slots.set_max(1);
-        let mut waiting = Box::pin(slots.take());
+        let mut waiting = Box::pin(slots.take_with(|_| Poll::Ready(())));
         drop(first);
         assert!((&mut waiting).now_or_never().is_none());
         slots.set_max(2);

@@ -358,12 +358,18 @@ async fn accept_one(
     shared: bool,
     backoff: &mut Backoff,
 ) -> Option<Accepted> {
-    let slot = if shared { None } else { Some(server.connections.take().await) };
-    let (socket, address) = match socket.accept().await {
+    let (slot, accepted) = if shared {
+        (None, socket.accept().await)
+    } else {
+        let (slot, accepted) = server.connections.take_with(|context| socket.poll_accept(context)).await;
+        (Some(slot), accepted)
+    };
+    let (socket, address) = match accepted {
         // A dual-stack socket reports IPv4 clients under IPv4-mapped IPv6 addresses.
         Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
         Err(error) if is_about_one_client(&error) => return None,
         Err(error) => {
+            drop(slot);
             server.metrics.accept_backed_off();
             let wait = backoff.next_pause();
             tracing::warn!(%error, wait_ms = wait.as_millis(), "cannot accept connections");

@@ -67,6 +67,14 @@ impl TestServer {
         Self { stage, server, address, running, runtime }
     }
 
+    /// Starts another listener of the same server.
+    pub(crate) fn add_listener(&self) -> RunningListener {
+        let _entered = self.runtime.enter();
+        Listener::bind(self.server.clone(), "127.0.0.1:0".parse().unwrap())
+            .unwrap()
+            .start(self.runtime.handle())
+    }
+
     pub(crate) fn counts(&self) -> SocketServerCounts {
         self.server.counts()
     }

@@ -199,13 +199,15 @@ fn a_reader_that_goes_on_reading_gets_answers_of_any_size() {
 #[test]
 fn a_connection_beyond_the_limit_waits_for_another_to_close() {
     let test = TestServer::start(SocketServerConfig { connections_max: 5, ..config() });
+    // An idle listener takes no slot.
+    let other = test.add_listener();
     let mut clients: Vec<_> = (0..5).map(|_| test.connect()).collect();
     for client in &mut clients {
         client.send(&script("now", 1));
         client.scripted_answer(1);
     }
     // The kernel completes this connection, but the server does not accept it yet.
-    let mut waiting = test.connect();
+    let mut waiting = Client::connect(other.address());
     waiting.send(&script("now", 9));
     clients[0].send(&script("now", 2));
     clients[0].scripted_answer(2);
