@@ -164,6 +164,11 @@ impl Records<'_> {
         record.map(Some).map_err(|fault| BatchError::at(index, fault))
     }
 
+    /// Whether some consumers could not decompress the batch, although this crate has. Call it after the last record.
+    pub fn needs_recompression(&self) -> bool {
+        matches!(&self.source, RecordSource::Stream(stream) if stream.needs_recompression())
+    }
+
     fn check_end(&mut self, index: u32) -> Result<(), BatchError> {
         let more = match &mut self.source {
             RecordSource::Slice(rest) => !rest.is_empty(),

@@ -58,8 +58,8 @@ impl<'a> Stream<'a> {
         self.decompressor.produced()
     }
 
-    pub(crate) fn has_several_gzip_members(&self) -> bool {
-        self.decompressor.has_several_gzip_members()
+    pub(crate) fn needs_recompression(&self) -> bool {
+        self.decompressor.needs_recompression()
     }
 
     /// Returns the decompressor's memory, so that the next decompressor can reuse it.

@@ -4,7 +4,7 @@ use klamm_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::batch::RecordBatch;
 use crate::compression::Codec;
-use crate::compression::decompress::{CodecMemory, Decompressor, lz4};
+use crate::compression::decompress::{CodecMemory, Decompressor};
 use crate::error::{BatchError, CodecError, RecordError};
 use crate::header::{BatchHeader, MAGIC_AT, TimestampType};
 use crate::scan::{self, Shape, Source, Stream};
@@ -208,9 +208,8 @@ fn error_code_of(error: &BatchError) -> ErrorCode {
 /// cannot be read: a part of a second batch, lengths below -1, bytes after the end of the compressed data. The log
 /// corrects the header's max timestamp, the attributes that only brokers set, and offset deltas out of order.
 ///
-/// Uncompressed records are read in place. Compressed ones are decompressed in pieces and never buffered completely;
-/// keys and values are skipped. Memory is limited to that of the [`Decompressor`], whatever sizes the batch
-/// announces.
+/// Uncompressed records are read in place. Compressed ones are decompressed in pieces; keys and values are skipped.
+/// Memory is limited to that of the [`Decompressor`], whatever sizes the records announce.
 ///
 /// # Errors
 /// [`ValidationError`], with the first error in the order: framing, CRC, header, records.
@@ -315,12 +314,9 @@ fn walk_records(
     let mut records = Stream::new(decompressor);
     let walk = walk_stream(&mut records, batch, options);
     let decompressed_bytes = records.produced();
-    let has_several_members = records.has_several_gzip_members();
+    let needs_recompression = walk.is_ok() && records.needs_recompression();
     *memory = records.into_memory();
-    let mut walk = walk?;
-    walk.needs_recompression =
-        has_several_members || (codec == Codec::Lz4 && lz4::has_unreadable_block(payload));
-    Ok((walk, decompressed_bytes))
+    Ok((Walk { needs_recompression, ..walk? }, decompressed_bytes))
 }
 
 fn walk_stream(

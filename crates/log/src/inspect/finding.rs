@@ -70,6 +70,11 @@ pub enum Problem {
     /// The records of a batch cannot be read, though its checksum is right.
     #[error("the records are invalid: {reason}")]
     Records { reason: BatchError },
+    /// A produced batch like this is recompressed, but one that a mirror has copied or Kafka has written is not.
+    #[error(
+        "some consumers cannot decompress the batch: it has several gzip members, or an LZ4 block that is empty or ends wrongly"
+    )]
+    UnreadableCompression,
     /// The records were not looked at.
     #[error("the records take more than {limit} bytes and were not checked")]
     RecordsTooLarge {
@@ -287,6 +292,7 @@ impl Problem {
             Self::TornWrite { .. } => "torn_write",
             Self::Checksum { .. } => "checksum",
             Self::Records { .. } => "records",
+            Self::UnreadableCompression => "unreadable_compression",
             Self::RecordsTooLarge { .. } => "records_too_large",
             Self::RecordOffsetOrder { .. } => "record_offset_order",
             Self::Control { .. } => "control_record",
@@ -354,6 +360,9 @@ impl Problem {
             | Self::OffsetOrder { .. }
             | Self::OutsideSegment { .. }
             | Self::EpochOrder { .. } => CHECK_ORIGIN,
+            Self::UnreadableCompression => {
+                "it is stored as its producer wrote it; read it with `klamm topic consume`, and move stuck groups past it"
+            }
             Self::RecordsTooLarge { .. } | Self::TooManyTransactions { .. } => "the rest has been checked",
             Self::MaxTimestamp { .. } => "a look-up by time may miss the record, or stop before it",
             Self::EpochDisagrees { .. } => EPOCHS_WRONG,

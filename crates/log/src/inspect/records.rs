@@ -42,6 +42,9 @@ fn walk(batch: &RecordBatch<'_>, seen: &mut RecordsSeen) -> Result<(), Problem> 
         }
         seen.count += 1;
     }
+    if records.needs_recompression() {
+        return Err(Problem::UnreadableCompression);
+    }
     let field = batch.max_timestamp();
     let is_create_time = batch.attributes().timestamp_type() == TimestampType::CreateTime;
     // Kafka writes -1 if all timestamps are negative.

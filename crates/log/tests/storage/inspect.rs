@@ -11,7 +11,8 @@ use klamm_log::inspect::{
 };
 use klamm_log::{AppendOrigin, Log, LogConfig, LogManager, ManagerOptions};
 use klamm_record::{
-    BatchBuilder, BatchError, Codec, Compression, EndTxnMarker, NewRecord, TransactionResult,
+    BatchBuilder, BatchError, Codec, Compression, Compressor, EndTxnMarker, HEADER_LEN, NewRecord,
+    TransactionResult,
 };
 use klamm_types::{
     BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId,
@@ -501,6 +502,42 @@ fn a_file_of_nothing_but_findings_makes_a_bounded_report() {
     replace(&fs, &path, &vec![0; 8 * 100_000]);
     let report = check(&fs);
     assert_eq!((codes(&report), report.is_sound()), (vec!["index_unused"], true));
+}
+
+#[test]
+fn a_batch_that_consumers_cannot_decompress_is_an_error() {
+    let mut builder = BatchBuilder::new(Compression::NONE);
+    builder.append(&NewRecord::new(NOW, None, Some(b"value"))).unwrap();
+    let plain = builder.build().unwrap();
+    let (header, records) = plain.split_at(HEADER_LEN);
+    let compress = |codec: Codec, bytes: &[u8]| {
+        let mut compressor = Compressor::new(codec.into(), Vec::new()).unwrap();
+        compressor.write(bytes).unwrap();
+        compressor.finish().unwrap()
+    };
+    let lz4 = compress(Codec::Lz4, records);
+    let (blocks, end_mark) = lz4.split_at(lz4.len() - 4);
+    let empty_block = [blocks, &[0, 0, 0, 0x80], end_mark].concat();
+    let two_members = [compress(Codec::Gzip, &records[..5]), compress(Codec::Gzip, &records[5..])].concat();
+    for (codec_bits, payload, expected) in [
+        (3, lz4, &[][..]),
+        (3, empty_block, &["unreadable_compression"]),
+        (1, compress(Codec::Gzip, records), &[]),
+        (1, two_members, &["unreadable_compression"]),
+    ] {
+        let mut batch = [header, &payload].concat();
+        let length = batch.len() as u32 - 12;
+        batch[8..12].copy_from_slice(&length.to_be_bytes());
+        batch[22] = codec_bits;
+        let crc = crc32c::crc32c(&batch[21..]);
+        batch[17..21].copy_from_slice(&crc.to_be_bytes());
+        let directory = tempfile::tempdir().unwrap();
+        let partition = directory.path().join("orders-0");
+        std::fs::create_dir(&partition).unwrap();
+        std::fs::write(partition.join("00000000000000000000.log"), batch).unwrap();
+        let report = verify(&RealFs, &partition).unwrap();
+        assert_eq!(Vec::from_iter(errors(&report).iter().map(|finding| finding.problem.code())), expected);
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Decompression piece by piece, with a limit on what comes out.
 
 mod gzip;
-pub(crate) mod lz4;
+mod lz4;
 pub(crate) mod snappy;
 mod zstd;
 
@@ -32,9 +32,11 @@ const ZSTD_KEPT_MAX: usize = 16 << 20;
 /// - 32 KiB for gzip, and its history of 32 KiB;
 /// - 32 KiB for zstd, and its window: at most 128 MiB, of which no more is touched than has been produced;
 /// - one block for LZ4: at most 4 MiB, and no more than 255 times the compressed block;
-/// - one block for snappy, at most 1 MiB; larger ones, as librdkafka writes a whole batch, go through 128 KiB.
+/// - one block for snappy, no more than 22 times the compressed block. librdkafka and franz-go write a whole batch as
+///   one block; see [`largest_snappy_block`](crate::largest_snappy_block).
 pub struct Decompressor<'a> {
     engine: Engine<'a>,
+    input: &'a [u8],
     codec: Codec,
     limit: u64,
     produced: u64,
@@ -94,7 +96,7 @@ impl<'a> Decompressor<'a> {
             Codec::Lz4 => Engine::Lz4(lz4::Decoder::new(input)?),
             Codec::Zstd => Engine::Zstd(Box::new(zstd::Decoder::new(input, zstd.take())?)),
         };
-        Ok(Self { engine, codec, limit, produced: 0, piece: Piece::Buffer(0, 0), buffer, zstd })
+        Ok(Self { engine, input, codec, limit, produced: 0, piece: Piece::Buffer(0, 0), buffer, zstd })
     }
 
     /// Produces the next piece; `false` once the input has ended as its format demands. A piece may be empty.
@@ -133,9 +135,14 @@ impl<'a> Decompressor<'a> {
         self.produced
     }
 
-    /// Whether the input so far has had more than one gzip member. librdkafka reads only the first.
-    pub(crate) fn has_several_gzip_members(&self) -> bool {
-        matches!(&self.engine, Engine::Gzip(decoder) if decoder.is_past_first_member())
+    /// Whether some consumers could not decompress the input, although this has. Call it after the last piece.
+    pub(crate) fn needs_recompression(&self) -> bool {
+        match &self.engine {
+            // librdkafka reads only the first member.
+            Engine::Gzip(decoder) => decoder.is_past_first_member(),
+            Engine::Lz4(_) => lz4::has_unreadable_block(self.input),
+            Engine::Plain(_) | Engine::Snappy(_) | Engine::Zstd(_) => false,
+        }
     }
 
     /// Stops the decompression, finished or not, and returns its buffers for the next one.

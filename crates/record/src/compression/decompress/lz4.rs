@@ -174,7 +174,7 @@ impl<'a> Decoder<'a> {
 /// - Java's consumer takes an empty block for the end of the frame.
 /// - `lz4_flex` ignores the format's end-of-block rules, but Java's consumer and librdkafka use liblz4, which fails on
 ///   most blocks that break them.
-pub(crate) fn has_unreadable_block(frame: &[u8]) -> bool {
+pub(super) fn has_unreadable_block(frame: &[u8]) -> bool {
     let Ok(mut decoder) = Decoder::read_header(frame) else { return false };
     while let Ok(Some((block, is_stored))) = decoder.take_block() {
         let can_be_read =
