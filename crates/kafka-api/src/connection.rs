@@ -14,7 +14,7 @@
 pub(crate) mod deadlines;
 pub(crate) mod file_payload;
 mod full_window;
-mod oversized;
+pub(crate) mod oversized;
 mod read_state;
 mod request_permits;
 pub(crate) mod request_reader;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use klamm_protocol::{ApiKey, Budget, HeaderError, Reader, RequestHead, Writer};
 
+use crate::connection::oversized::Piece;
 use crate::connection::request_reader::Frame;
 use crate::dispatch::context::{Peer, RequestContext, RequestMemory};
 use crate::dispatch::responder::EncodedResponseFuture;
@@ -67,7 +68,7 @@ pub(crate) fn dispatch(
 ) -> Result<Dispatched, RequestError> {
     let decoded_bytes = usize::try_from(decoded.bytes()).unwrap_or(usize::MAX);
     let budget = Budget::new(decoded_bytes, Budget::REQUEST_ELEMENTS_MAX);
-    let Frame { bytes, memory, oversized } = frame;
+    let Frame { bytes, memory, piece } = frame;
     if peer.session.expects_bare_token() {
         return Ok(login_step(peer, &bytes));
     }
@@ -105,13 +106,16 @@ pub(crate) fn dispatch(
         quota: None,
         client: client.clone(),
         contention: client.on_request(),
-        oversized,
+        oversized: piece.as_ref().and_then(Piece::exceeded_max),
         memory: RequestMemory::new(kept, decoded),
     };
     let dispatched = table.call(context, reader);
     drop(bytes);
     drop(passing);
-    dispatched
+    match piece {
+        Some(piece) => Ok(piece.join(dispatched?, version, correlation_id)),
+        None => dispatched,
+    }
 }
 
 /// A message of a login that began with version 0 of SaslHandshake, and its response: bytes with their length. A failure

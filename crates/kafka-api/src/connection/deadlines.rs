@@ -38,6 +38,11 @@ impl ProgressWindow {
         *self = Self::requiring(self.bytes_min, now, self.length);
     }
 
+    /// Leaves out a time in which the broker did not read.
+    pub(crate) fn postpone(&mut self, time: Duration) {
+        self.ends += time;
+    }
+
     /// When the client is disconnected.
     pub(crate) fn ends(&self) -> Instant {
         self.ends

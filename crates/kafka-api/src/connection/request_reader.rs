@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::connection::deadlines::ProgressWindow;
-use crate::connection::oversized::{self, OversizedProduce};
+use crate::connection::oversized::{OversizedProduce, Piece};
 use crate::connection::transport::Transport;
 use crate::scheduling::fair_queue::{Flow, SharePath};
 use crate::scheduling::pool::{Acquire, FairPool, Permit};
@@ -63,19 +63,22 @@ struct SingleRequest {
     missing: usize,
     admission: Option<(Permit, ProgressWindow)>,
     oversized: Option<OversizedProduce>,
+    /// Since when a piece of an oversized request keeps the connection from reading the rest.
+    paused_since: Option<Instant>,
 }
 
 impl SingleRequest {
-    /// The size of its buffer once it is admitted.
+    /// The memory that it has once it is admitted.
     fn capacity(&self) -> usize {
-        if self.oversized.is_some() { oversized::BUFFER_LEN } else { self.whole_len }
+        self.oversized.as_ref().map_or(self.whole_len, OversizedProduce::memory)
     }
 
     /// How many bytes may be read now.
     fn room(&self) -> usize {
-        let room = match self.admission {
-            Some(_) => self.capacity().saturating_sub(self.bytes.len()),
-            None => FIRST_LEN.saturating_sub(self.whole_len - self.missing),
+        let room = match (&self.admission, &self.oversized) {
+            (Some(_), Some(oversized)) => oversized.room(&self.bytes),
+            (Some(_), None) => self.missing,
+            (None, _) => FIRST_LEN.saturating_sub(self.whole_len - self.missing),
         };
         room.min(self.missing)
     }
@@ -97,8 +100,8 @@ impl SingleRequest {
 pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
     pub(crate) memory: Permit,
-    /// See [`OversizedProduce::finish`].
-    pub(crate) oversized: Option<usize>,
+    /// Set if this is a piece of an oversized Produce request.
+    pub(crate) piece: Option<Piece>,
 }
 
 /// The result of one read.
@@ -197,6 +200,7 @@ impl RequestReader {
             whole_len,
             admission: None,
             oversized,
+            paused_since: None,
         });
     }
 
@@ -243,19 +247,32 @@ impl RequestReader {
                 self.leave_shared_buffer(len, Some(oversized));
                 self.single_frame()
             }
-            next => Ok(next?.map(|bytes| Frame { memory: self.charge(&bytes), bytes, oversized: None })),
+            next => Ok(next?.map(|bytes| Frame { memory: self.charge(&bytes), bytes, piece: None })),
         }
     }
 
     fn single_frame(&mut self) -> Result<Option<Frame>, FrameError> {
-        if let Some(SingleRequest { bytes, oversized: Some(oversized), .. }) = &mut self.single {
-            oversized.drop_records(bytes)?;
+        let Some(single) = &mut self.single else { return Ok(None) };
+        if let (Some(since), Some((_, progress))) = (single.paused_since.take(), &mut single.admission) {
+            progress.postpone(since.elapsed());
         }
-        let Some(single) = self.single.take_if(|single| single.missing == 0) else { return Ok(None) };
-        let bytes = Bytes::from(single.bytes).slice(PREFIX_LEN..);
-        let oversized = single.oversized.map(|oversized| oversized.finish(bytes.len())).transpose()?;
-        let memory = single.admission.map_or_else(|| self.charge(&bytes), |(permit, _)| permit);
-        Ok(Some(Frame { bytes, memory, oversized }))
+        let (bytes, piece) = match &mut single.oversized {
+            Some(oversized) => match oversized.next_piece(&mut single.bytes, single.missing == 0)? {
+                Some((bytes, piece)) => (bytes, Some(piece)),
+                None => return Ok(None),
+            },
+            None if single.missing == 0 => (std::mem::take(&mut single.bytes), None),
+            None => return Ok(None),
+        };
+        let bytes = Bytes::from(bytes).slice(PREFIX_LEN..);
+        let memory = if piece.as_ref().is_none_or(Piece::is_last) {
+            self.single.take().and_then(|single| single.admission).map(|(permit, _)| permit)
+        } else {
+            single.paused_since = Some(Instant::now());
+            // The admission covers each piece in turn, since the next one is read only when this one is written.
+            single.admission.as_ref().map(|_| Permit::none(&self.pool))
+        };
+        Ok(Some(Frame { memory: memory.unwrap_or_else(|| self.charge(&bytes)), bytes, piece }))
     }
 
     fn charge(&self, frame: &[u8]) -> Permit {
@@ -279,14 +296,16 @@ impl RequestReader {
         self.single.is_none() && self.decoder.is_between_frames()
     }
 
-    /// When [`Self::blocks_others`] must be called; `None` unless a request is admitted.
+    /// When [`Self::blocks_others`] must be called; `None` unless an admitted request is being read.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.single.as_ref()?.admission.as_ref().map(|(_, progress)| progress.ends())
+        let single = self.single.as_ref().filter(|single| single.paused_since.is_none())?;
+        single.admission.as_ref().map(|(_, progress)| progress.ends())
     }
 
     /// Whether the admitted request has stalled while others wait for its memory.
     pub(crate) fn blocks_others(&mut self, now: Instant) -> bool {
-        let admission = self.single.as_mut().and_then(|single| single.admission.as_mut());
+        let single = self.single.as_mut().filter(|single| single.paused_since.is_none());
+        let admission = single.and_then(|single| single.admission.as_mut());
         admission.filter(|(_, progress)| progress.ends() <= now).is_some_and(|(permit, progress)| {
             progress.reopen(now);
             permit.is_wanted()
@@ -294,7 +313,7 @@ impl RequestReader {
     }
 
     pub(crate) fn is_admitted(&self) -> bool {
-        self.deadline().is_some()
+        self.single.as_ref().is_some_and(|single| single.admission.is_some())
     }
 
     /// Whether a buffer is held although no request is arriving.

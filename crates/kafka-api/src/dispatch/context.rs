@@ -128,8 +128,8 @@ pub struct RequestContext {
     pub(crate) quota: Option<Arc<RequestQuota>>,
     pub(crate) client: Arc<Client>,
     pub(crate) contention: Contention,
-    /// Set if a Produce request was too large, and only the headers of its batches were kept: the largest batch that
-    /// would have fitted.
+    /// Set if the only batch of a Produce request was too large to receive, and just its header was kept: the largest
+    /// batch that would have fitted.
     pub(crate) oversized: Option<usize>,
     pub memory: RequestMemory,
 }

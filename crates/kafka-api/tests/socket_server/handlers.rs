@@ -9,6 +9,8 @@ use klamm_kafka_api::{
 };
 use klamm_protocol::VersionRange;
 use klamm_protocol::messages::metadata_response::MetadataResponseBroker;
+use klamm_protocol::messages::produce_request::TopicProduceData;
+use klamm_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use klamm_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -113,10 +115,20 @@ impl Handler for Sink {
                 waited.await;
             }
             let acks = request.acks;
-            drop(request);
-            if acks == 0 { Response::NotExpected } else { Response::Message(ProduceResponse::default()) }
+            let responses = request.topic_data.into_iter().map(lengths_of).collect();
+            let response = ProduceResponse { responses, ..ProduceResponse::default() };
+            if acks == 0 { Response::NotExpected } else { Response::Message(response) }
         })
     }
+}
+
+/// Gives the length of each batch as its offset.
+fn lengths_of(topic: TopicProduceData) -> TopicProduceResponse {
+    let partitions = topic.partition_data.iter().map(|data| {
+        let len = data.records.as_ref().and_then(|records| records.as_bytes()).map_or(0, |bytes| bytes.len());
+        PartitionProduceResponse { index: data.index, base_offset: len as i64, ..Default::default() }
+    });
+    TopicProduceResponse { partition_responses: partitions.collect(), name: topic.name, ..Default::default() }
 }
 
 struct TwoFeatures;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use klamm_kafka_api::SocketServerConfig;
-use klamm_protocol::messages::{MetadataRequest, MetadataResponse, ProduceResponse};
+use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use klamm_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse};
 
 use crate::harness::{Client, TestServer, config, eventually, produce, request, script};
 
@@ -117,8 +118,44 @@ fn an_oversized_produce_request_is_answered_without_being_held() {
             client.answer::<ProduceResponse>(9, 5);
         }
         client.scripted_answer(6);
-        assert!(test.server.memory().used_peak < 256 << 10);
+        assert!(test.server.memory().used_peak < request_bytes_max as u64 + (256 << 10));
     }
+}
+
+#[test]
+fn all_batches_of_an_oversized_produce_request_are_handled_and_get_one_response() {
+    let test = TestServer::start(config());
+    let sizes = [900_000, 10, 1_000_000, 700_000];
+    let batch = |(index, size): (i32, usize)| PartitionProduceData {
+        index,
+        records: Some(bytes::Bytes::from(vec![7; size]).into()),
+    };
+    let topic = |name: &str| TopicProduceData {
+        name: name.to_owned(),
+        partition_data: (0..).zip(sizes).map(batch).collect(),
+        ..TopicProduceData::default()
+    };
+    let mut client = test.connect();
+    for (version, acks) in [(9, 0), (3, 1), (12, -1)] {
+        let body = ProduceRequest { acks, topic_data: vec![topic("a"), topic("b")], ..Default::default() };
+        client.send(&[request(version, 5, &body), script("now", 6)].concat());
+        if acks != 0 {
+            let topics = client.answer::<ProduceResponse>(version, 5).responses;
+            assert_eq!(Vec::from_iter(topics.iter().map(|topic| topic.name.as_str())), ["a", "b"]);
+            for topic in topics {
+                let lengths =
+                    topic.partition_responses.iter().map(|one| (one.index, one.base_offset as usize));
+                assert!(lengths.eq((0..).zip(sizes)));
+            }
+        }
+        client.scripted_answer(6);
+    }
+    // Each request also has a last piece, without a batch.
+    let handled = test.stage.entered().iter().filter(|name| *name == "produce").count();
+    assert_eq!(handled, 3 * (2 * sizes.len() + 1));
+    assert!(test.server.memory().used_peak < 3 << 20);
+    drop(client);
+    test.assert_nothing_left();
 }
 
 #[test]

@@ -30,9 +30,6 @@ pub(super) fn handle(
     context: RequestContext,
     request: ProduceRequest,
 ) -> PendingResponse<ProduceResponse> {
-    if context.oversized.is_some() {
-        return PendingResponse::ready(Response::CloseConnection);
-    }
     let (writing, accepted) = until_written();
     let appending = spawn_for_client(move || {
         let appends = append_all(&plane, request);
