@@ -254,6 +254,11 @@ impl ReplicaManager {
         self.config.node_id
     }
 
+    /// See [`BrokerConfig::batch_bytes_max`].
+    pub fn batch_bytes_max(&self) -> u32 {
+        self.config.batch_bytes_max
+    }
+
     fn logs(&self) -> &LogManager {
         &self.dirs.manager
     }

@@ -37,6 +37,7 @@ mod varint;
 pub use batch::{Batches, RecordBatch};
 pub use builder::{BatchBuilder, BuildError, NewRecord};
 pub use compression::compress::{CompressError, Compressor};
+pub use compression::decompress::snappy::largest_snappy_block;
 pub use compression::decompress::{CodecMemory, Decompressor, fills_zstd_window_over};
 pub use compression::recompress::{RecompressError, recompress, renumber};
 pub use compression::{Codec, Compression, CompressionError};

@@ -22,8 +22,8 @@ const OTHER_WORK_BYTES: u64 = 384 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum MemoryShare {
     Requests,
-    /// The limit for one request, one recompressed batch, one DescribeConfigs response, and for all large batches that
-    /// followers receive.
+    /// The limit for one request, one recompressed batch, one snappy block, one DescribeConfigs response, and for all
+    /// large batches that followers receive.
     LargestMessage,
     JournalReplay,
     DecodedRequests,

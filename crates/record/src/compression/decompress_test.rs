@@ -30,7 +30,6 @@ fn decompress(decompressor: &mut Decompressor<'_>) -> (Vec<u8>, usize, Result<()
 fn a_bomb_stays_below_the_limit_and_in_a_small_buffer() {
     const LIMIT: u64 = 3 << 20;
     let zeros = vec![0; 8 << 20];
-    let bare = snap::raw::Encoder::new().compress_vec(&zeros).unwrap();
     let large_blocks = {
         use std::io::Write;
         let info = lz4_flex::frame::FrameInfo::new().block_size(lz4_flex::frame::BlockSize::Max4MB);
@@ -41,7 +40,6 @@ fn a_bomb_stays_below_the_limit_and_in_a_small_buffer() {
     for (codec, bomb, buffer_limit) in [
         (Codec::Gzip, compress(Codec::Gzip, &zeros), PIECE_LEN),
         (Codec::Snappy, compress(Codec::Snappy, &zeros), 32 << 10),
-        (Codec::Snappy, bare, 128 << 10),
         (Codec::Lz4, compress(Codec::Lz4, &zeros), 64 << 10),
         (Codec::Lz4, large_blocks, 4 << 20),
         (Codec::Zstd, compress(Codec::Zstd, &zeros), PIECE_LEN),
@@ -62,13 +60,31 @@ fn a_bomb_stays_below_the_limit_and_in_a_small_buffer() {
 }
 
 #[test]
-fn a_large_bare_block_of_snappy_is_read_through_a_window() {
-    let text: Vec<u8> = (0..600_000u32).flat_map(|i| [b'a', (i >> 3) as u8, (i * 7 % 13) as u8]).collect();
-    let block = snap::raw::Encoder::new().compress_vec(&text).unwrap();
+fn a_large_block_of_snappy_may_copy_from_its_beginning() {
+    // 2 MiB: a literal of 128 KiB, and copies of 64 bytes from that far back, as franz-go writes them.
+    let part: Vec<u8> = (0..1_u32 << 15).flat_map(u32::to_le_bytes).collect();
+    let copies = [0xff, 0, 0, 2, 0].repeat(15 * part.len() / 64);
+    let block = [&[0x80, 0x80, 0x80, 1, 62 << 2, 0xff, 0xff, 1][..], &part, &copies].concat();
     let mut decompressor = Decompressor::new(Codec::Snappy, &block, u64::MAX).unwrap();
     let (output, buffer_max, end) = decompress(&mut decompressor);
     assert_eq!(end, Ok(()));
-    assert!(output == text && buffer_max <= 128 << 10);
+    assert!(output == part.repeat(16));
+    assert_eq!([buffer_max as u64, snappy::largest_snappy_block(&block)], [2 << 20; 2]);
+    assert_eq!(snappy::largest_snappy_block(&compress(Codec::Snappy, &output)), 32 << 10);
+}
+
+#[test]
+fn a_block_of_snappy_that_declares_too_much_takes_no_memory() {
+    let codec = Codec::Snappy;
+    let above_limit = snap::raw::Encoder::new().compress_vec(&vec![0; 1 << 20]).unwrap();
+    let above_ratio = vec![0x80, 0x80, 1, 0, b'a'];
+    for (block, error) in [
+        (above_limit, CodecError::OutputLimit { codec, limit: 1 << 19 }),
+        (above_ratio, CodecError::Corrupt { codec, position: 0 }),
+    ] {
+        let mut decompressor = Decompressor::new(codec, &block, 1 << 19).unwrap();
+        assert_eq!(decompress(&mut decompressor), (Vec::new(), 0, Err(error)));
+    }
 }
 
 #[test]

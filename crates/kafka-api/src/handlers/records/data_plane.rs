@@ -32,7 +32,7 @@ pub struct DataConfig {
     pub fetch_session_bytes_max: usize,
     /// The same for all fetches of many partitions that wait for records; 512 MiB by default.
     pub waiting_fetch_bytes_max: usize,
-    /// A batch is refused if its decompression would take more memory than this.
+    /// The memory of one codec thread. A batch is refused if its zstd window would take more.
     pub codec_bytes_max: u64,
     /// The most memory for one DescribeConfigs response.
     pub configs_response_bytes_max: usize,

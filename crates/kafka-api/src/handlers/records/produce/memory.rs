@@ -3,7 +3,7 @@
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use klamm_record::{BatchHeader, Codec, HEADER_LEN, fills_zstd_window_over};
+use klamm_record::{BatchHeader, Codec, HEADER_LEN, fills_zstd_window_over, largest_snappy_block};
 
 use super::{Failure, Job, header_of, records_of};
 use crate::handlers::records::data_plane::DataPlane;
@@ -35,26 +35,33 @@ impl Job {
             (_, false) => 0,
             (_, true) => config.max_message_bytes.into(),
         };
-        Some(1 + copy_bytes_max / self.plane.config.codec_bytes_max)
+        let block_bytes = match codec {
+            Codec::Snappy => largest_snappy_block(records.get(HEADER_LEN..)?),
+            _ => 0,
+        };
+        Some(1 + (copy_bytes_max + block_bytes) / self.plane.config.codec_bytes_max)
     }
 
     pub(super) fn check_memory(&self, header: Option<&BatchHeader>, records: &[u8]) -> Result<(), Failure> {
-        let size = header.map_or(0, BatchHeader::size);
-        let is_zstd = header.is_some_and(|header| header.attributes().compression() == Ok(Codec::Zstd));
+        let window_max = self.plane.config.codec_bytes_max;
+        let block_max = u64::from(self.plane.replicas.batch_bytes_max());
+        let codec = header.and_then(|header| header.attributes().compression().ok());
         let payload = records.get(HEADER_LEN..).unwrap_or_default();
-        let message = match self.context.oversized {
-            Some(max) if size > max => {
+        let message = match (self.context.oversized, codec) {
+            (Some(max), _) => {
                 self.plane.replicas.metrics().oversized_batches.add(1);
+                let size = header.map_or(0, BatchHeader::size);
                 format!(
                     "a batch has {size} bytes, and the broker can receive {max}; see socket.request.max.bytes, which a small memory budget lowers"
                 )
             }
-            // Its records were dropped because of another batch. With this code, clients resend it.
-            Some(_) => return Err(ErrorCode::NotEnoughReplicas.into()),
-            None if is_zstd && fills_zstd_window_over(payload, self.plane.config.codec_bytes_max) => {
+            (None, Some(Codec::Zstd)) if fills_zstd_window_over(payload, window_max) => {
                 "the broker lacks the memory to decompress this batch; lower the level of zstd or the size of batches".to_owned()
             }
-            None => return Ok(()),
+            (None, Some(Codec::Snappy)) if largest_snappy_block(payload) > block_max => {
+                format!("the broker lacks the memory to decompress a snappy block of over {block_max} bytes; send smaller batches")
+            }
+            (None, _) => return Ok(()),
         };
         Err(Failure { message: Some(message), ..ErrorCode::MessageTooLarge.into() })
     }

@@ -634,15 +634,35 @@ async fn a_producer_that_is_not_known_begins_with_any_sequence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_oversized_request_fails_only_the_batches_that_can_never_fit() {
+async fn a_batch_that_was_cut_to_its_header_is_too_large() {
     let test = TestBroker::new().await;
     let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
-    for (len, expected) in [(2_000, ErrorCode::MessageTooLarge), (10, ErrorCode::NotEnoughReplicas)] {
-        let header = batch(&[&"x".repeat(len)]).slice(..klamm_record::HEADER_LEN);
-        let context = RequestContext { oversized: Some(1_000), ..context::<ProduceRequest>(12) };
-        let answer = outcome(handler.handle(context, request(-1, vec![data(0, header)]))).await;
-        let Response::Message(response) = answer else { panic!("{answer:?}") };
-        assert_eq!(code(&response.responses[0].partition_responses[0]), expected);
-    }
+    let header = batch(&[&"x".repeat(2_000)]).slice(..klamm_record::HEADER_LEN);
+    let context = RequestContext { oversized: Some(1_000), ..context::<ProduceRequest>(12) };
+    let answer = outcome(handler.handle(context, request(-1, vec![data(0, header)]))).await;
+    let Response::Message(response) = answer else { panic!("{answer:?}") };
+    assert_eq!(code(&response.responses[0].partition_responses[0]), ErrorCode::MessageTooLarge);
     assert!(stored(&test, 0).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snappy_block_counts_as_codec_memory_and_is_refused_above_its_limit() {
+    let test = TestBroker::with_memory(10_000, 30_000).await;
+    let job = Job {
+        plane: test.plane.clone(),
+        transactions: Arc::new(NoTransactions),
+        context: context::<ProduceRequest>(12),
+        admissions: Admissions::default(),
+        quick_budget: Mutex::new(Budget::quick()),
+        bytes: 0,
+    };
+    for (len, threads, expected) in [(25_000, 3, ErrorCode::None), (31_000, 4, ErrorCode::MessageTooLarge)] {
+        let mut random = klamm_types::SplitMix64::new(1);
+        let noise = (0..20_000).map(|_| char::from(random.next_u64() as u8 & 0x7f));
+        let value: String = noise.chain(std::iter::repeat('x')).take(len).collect();
+        let records = compressed(Codec::Snappy, &[&value]);
+        assert_eq!(job.codec_threads(&request(-1, vec![data(0, records.clone())])), Some(threads));
+        assert!(records.len() < 30_000);
+        assert_eq!(code(&produce(&test, records).await), expected);
+    }
 }
