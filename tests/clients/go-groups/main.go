@@ -128,6 +128,10 @@ func main() {
 		administer(os.Args[2], os.Args[3])
 		return
 	}
+	if os.Args[1] == "backfill" {
+		backfill(os.Args[2], os.Args[3], os.Args[4], os.Args[5], os.Args[6])
+		return
+	}
 	if os.Args[1] == "login" {
 		logIn(os.Args[2], os.Args[3])
 		return

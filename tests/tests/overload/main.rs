@@ -1,6 +1,7 @@
 //! Clusters in which nothing fails, and whose clients are too many or too short-lived. The rows `overload-*` of the
 //! benchmarks measure the times and rates.
 
+mod backfill;
 mod churn;
 mod crowds;
 mod large_messages;

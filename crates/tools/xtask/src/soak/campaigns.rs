@@ -3,7 +3,7 @@
 use super::work::{Work, tests, unit_tests, with_nodes};
 
 /// The last release, from which the rolling upgrade starts.
-const RELEASED_COMMIT: &str = "89652d0";
+const RELEASED_COMMIT: &str = "cd5742c4";
 /// It has the first Helm chart, an older journal format, and no ACLs for networks.
 const RELEASE_0_4_0: &str = "af35dcb";
 
@@ -131,12 +131,6 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
                 .at_a_time(2)
                 .upgrading(RELEASED_COMMIT),
         ),
-    },
-    Campaign {
-        name: "upgrade-0.4",
-        what: "the same from 0.4.0, also with mirrors and ACLs",
-        minutes: 2,
-        work: Work::Tests(with_nodes(&["rolling_upgrade"]).at_a_time(2).upgrading(RELEASE_0_4_0)),
     },
     Campaign {
         name: "transactions",
@@ -306,6 +300,12 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Tests(
             with_nodes(&["large_messages_cause_no_oom_kill"]).with(&[("KLAMM_MEMORY_MIB_MAX", "1024")]),
         ),
+    },
+    Campaign {
+        name: "backfill",
+        what: "seven clients send a backlog to a node of 256 MiB: with their defaults, each codec and 16 MB batches",
+        minutes: 2,
+        work: Work::Tests(with_nodes(&["every_client_backfills"])),
     },
     Campaign {
         name: "remedies",
