@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use klamm_types::Offset;
-use parking_lot::MutexGuard;
+use parking_lot::FairMutexGuard;
 
 use crate::error::LogError;
 use crate::flush::journal::{Entry, Frame, Journal, WriteOutcome};
@@ -36,7 +36,7 @@ pub struct LeftOver {
 /// The flush of a log whose bytes are in the frame.
 struct PendingFlush<'a> {
     log: &'a Arc<Log>,
-    _running: MutexGuard<'a, ()>,
+    _running: FairMutexGuard<'a, ()>,
     segment: Arc<Segment>,
     end: Offset,
     tail: FlushedTail,

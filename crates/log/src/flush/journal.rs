@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use klamm_types::{PartitionId, mutant};
-use parking_lot::Mutex;
+use parking_lot::{FairMutex, FairMutexGuard};
 
 use self::format::{Laps, Salt};
 use crate::disk::cached_file::CachedFile;
@@ -104,7 +104,8 @@ pub struct Journal {
     path: PathBuf,
     limits: JournalLimits,
     /// Held throughout a write or a reset. Taken after the locks of logs, never before them.
-    state: Mutex<State>,
+    /// Fair, because steady flushes hold it for one sync after the other.
+    state: FairMutex<State>,
     /// Set while a reset syncs the segments. It is quicker for a flush to sync its own than to wait for all.
     is_resetting: AtomicBool,
     /// Set by [`Self::allow_ring`].
@@ -179,7 +180,7 @@ impl Journal {
                 dir: Arc::clone(dir),
                 path,
                 limits,
-                state: Mutex::default(),
+                state: FairMutex::default(),
                 is_resetting: AtomicBool::new(false),
                 is_ring_allowed: AtomicBool::new(false),
             }),
@@ -407,7 +408,7 @@ impl Journal {
                 Err(error) => return Err(self.dir.fail(error)),
             }
             self.sync(file.handle.as_ref())?;
-            parking_lot::MutexGuard::bump(&mut state);
+            FairMutexGuard::bump(&mut state);
         }
         Ok(())
     }

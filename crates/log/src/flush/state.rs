@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU64, Ordering};
 
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
-use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
+use parking_lot::{Condvar, FairMutex, FairMutexGuard, Mutex, MutexGuard, RwLock};
 
 use crate::damage::segment_list::StoredList;
 use crate::error::StorageError;
@@ -80,8 +80,8 @@ pub(crate) struct FlushedTail {
 #[derive(Debug)]
 pub(crate) struct FlushState {
     /// Held throughout a flush or a truncation, which exclude each other. Taken after the writer's lock,
-    /// never before it.
-    running: Mutex<()>,
+    /// never before it. It is fair, or a thread that flushes step after step would starve the others.
+    running: FairMutex<()>,
     unflushed: Mutex<Unflushed>,
     pub(crate) flushed: Condvar,
     /// `None` from the start or a truncation until the next flush. Changes only under `running`.
@@ -120,7 +120,7 @@ impl FlushState {
     /// The state of a log whose file has these epochs.
     pub(crate) fn new(stored: &LeaderEpochCache) -> Self {
         let state = Self {
-            running: Mutex::default(),
+            running: FairMutex::default(),
             unflushed: Mutex::default(),
             flushed: Condvar::new(),
             tail: Mutex::default(),
@@ -198,12 +198,12 @@ impl FlushState {
     }
 
     /// Keeps flushes out while the files are truncated.
-    pub(crate) fn exclude(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn exclude(&self) -> FairMutexGuard<'_, ()> {
         self.running.lock()
     }
 
     /// Like [`exclude`](Self::exclude); `None` while a flush or a truncation runs.
-    pub(crate) fn try_exclude(&self) -> Option<MutexGuard<'_, ()>> {
+    pub(crate) fn try_exclude(&self) -> Option<FairMutexGuard<'_, ()>> {
         self.running.try_lock()
     }
 

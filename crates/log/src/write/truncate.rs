@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
-use parking_lot::MutexGuard;
+use parking_lot::FairMutexGuard;
 
 use crate::disk::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::disk::log_dir::OffsetKind;
@@ -200,7 +200,7 @@ impl<'a> LogWriter<'a> {
 
     /// Keeps flushes out while files are truncated. The next flush syncs the active segment, whose length may
     /// change.
-    pub(crate) fn exclude_flushes(&self) -> MutexGuard<'a, ()> {
+    pub(crate) fn exclude_flushes(&self) -> FairMutexGuard<'a, ()> {
         let running = self.flush.exclude();
         *self.flush.tail.lock() = None;
         running

@@ -1,6 +1,7 @@
 //! Flushes of a log whose appends are far ahead of its disk.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread;
 use std::time::Duration;
 
 use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, Operation};
@@ -60,6 +61,23 @@ fn a_checkpoint_covers_the_earlier_appends_and_does_not_chase_later_ones() {
     assert_eq!(log.checkpoint().unwrap(), Offset(80));
     assert!(log.flushed_end_offset() < Offset(160));
     assert_eq!(disk.cut(&CrashPlan::nothing_pending()).open().0.log_end_offset(), log.flushed_end_offset());
+}
+
+/// The watchdog takes a flush that waits for the whole backlog for stuck.
+#[test]
+fn a_waiting_flush_gets_the_step_after_a_checkpoints() {
+    let disk = Disk::new(LogConfig::default());
+    let (log, _) = disk.open();
+    burst(&log);
+    let (sender, syncs) = mpsc::channel();
+    let (hooks, waiting) = (disk.hooks.clone(), Arc::clone(&log));
+    let intruder = disk.hooks.meanwhile(Moment::Sync, ".log", move || {
+        hooks.within(Moment::Sync, ".log", move || sender.send(thread::current().id()).unwrap());
+        waiting.flush_step().unwrap();
+    });
+    assert_eq!(log.checkpoint().unwrap(), Offset(80));
+    intruder.join();
+    assert_ne!(syncs.try_recv().unwrap(), thread::current().id());
 }
 
 #[test]
