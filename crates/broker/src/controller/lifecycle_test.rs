@@ -112,6 +112,19 @@ async fn a_broker_registers_and_serves_once_it_is_unfenced() {
 }
 
 #[tokio::test]
+async fn a_broker_that_is_unfenced_early_waits_for_the_controllers_metadata() {
+    let accepted = pb::HeartbeatAccepted { fenced: false, metadata_offset: Some(142), ..fenced() };
+    let controller = FakeController::start(Script { accepted, ..Script::default() }).await;
+    let broker = Broker::start(&[&controller]);
+    broker.until(BrokerPhase::Active).await;
+    assert_eq!(broker.lease.until(), Timestamp(i64::MIN));
+    broker.cache.on_applied(Offset(142));
+    let reports = |script: &Script| script.heartbeats().filter(|one| one.applied_offset == 142).count();
+    controller.wait_for(|script| reports(script) > 1).await;
+    assert!(broker.lease.until() > Timestamp(i64::MIN));
+}
+
+#[tokio::test]
 async fn a_broker_that_cannot_serve_everything_asks_to_stay_fenced_from_its_first_heartbeat_on() {
     let controller = FakeController::start(Script::default()).await;
     let broker = Broker::start_with(&[&controller], Noted { is_impaired: true, ..Noted::default() });

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use arc_swap::ArcSwapOption;
 use foldhash::HashMap;
 use klamm_replica::{CONFIRMED_LEASE_MS, Confirmation, Witnesses};
-use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, Timestamp, TopicId};
+use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
 use parking_lot::Mutex;
 
 /// Until when this broker may assume that no other broker has taken over its leaderships. Every successful
@@ -23,6 +23,8 @@ struct Shared {
     limit: AtomicI64,
     /// Heartbeats that were sent before this time do not extend the session.
     interrupted_at: Mutex<Timestamp>,
+    /// See [`SessionLease::renew_once_applied`].
+    waiting: Mutex<Option<WaitingRenewal>>,
     /// See [`SessionLease::renewed_at`].
     renewed_at: AtomicI64,
     is_in_doubt: AtomicBool,
@@ -30,6 +32,13 @@ struct Shared {
     /// The last answers of the other brokers; `None` unless leaders may serve when their followers confirm
     /// them.
     confirmations: ArcSwapOption<BTreeMap<BrokerId, PeerEpochs>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct WaitingRenewal {
+    metadata_offset: Offset,
+    sent: Timestamp,
+    until: Timestamp,
 }
 
 /// The leader epochs that another broker knew when it was asked.
@@ -55,6 +64,7 @@ impl SessionLease {
             session_until: AtomicI64::new(i64::MIN),
             limit: AtomicI64::new(i64::MAX),
             interrupted_at: Mutex::new(Timestamp(i64::MIN)),
+            waiting: Mutex::default(),
             renewed_at: AtomicI64::new(i64::MIN),
             is_in_doubt: AtomicBool::new(false),
             is_retired: AtomicBool::new(false),
@@ -73,6 +83,33 @@ impl SessionLease {
         if sent >= *interrupted_at {
             self.extend(until);
             self.0.renewed_at.fetch_max(sent.0, Ordering::AcqRel);
+        }
+    }
+
+    /// Like [`renew`](Self::renew), but a session that has ended begins again only when `metadata_offset` is
+    /// [applied](Self::on_applied).
+    pub(crate) fn renew_once_applied(
+        &self,
+        metadata_offset: Offset,
+        sent: Timestamp,
+        until: Timestamp,
+        now: Timestamp,
+    ) {
+        // No interruption may come between the check and the renewal.
+        let _interruptions = self.0.interrupted_at.lock();
+        if self.session_until() > now {
+            self.extend(until);
+            self.0.renewed_at.fetch_max(sent.0, Ordering::AcqRel);
+        } else {
+            // Keep the oldest, or steady changes of the metadata would postpone the renewal forever.
+            self.0.waiting.lock().get_or_insert(WaitingRenewal { metadata_offset, sent, until });
+        }
+    }
+
+    pub(crate) fn on_applied(&self, applied: Offset) {
+        let due = self.0.waiting.lock().take_if(|renewal| renewal.metadata_offset <= applied);
+        if let Some(renewal) = due {
+            self.renew(renewal.sent, renewal.until);
         }
     }
 
@@ -111,6 +148,7 @@ impl SessionLease {
     /// Ends the session, which is known to have ended before its timeout.
     pub fn end(&self) {
         self.0.session_until.store(i64::MIN, Ordering::Release);
+        *self.0.waiting.lock() = None;
         self.set_confirmations(None);
     }
 
@@ -171,6 +209,39 @@ mod tests {
         lease.renew(Timestamp(500), Timestamp(3_500));
         assert_eq!(lease.until(), Timestamp(i64::MIN));
         lease.renew(Timestamp(1_000), Timestamp(4_000));
+        assert_eq!(lease.until(), Timestamp(4_000));
+    }
+
+    /// Handles the response to a heartbeat at `now`, and returns whether the broker may lead.
+    fn respond(lease: &SessionLease, now: i64, metadata_offset: i64, applied: i64) -> bool {
+        let now = Timestamp(now);
+        lease.renew_once_applied(Offset(metadata_offset), now, now.plus_millis(3_000), now);
+        lease.on_applied(Offset(applied));
+        lease.until() > now
+    }
+
+    #[test]
+    fn an_ended_lease_begins_again_only_with_the_controllers_metadata() {
+        let ends: [fn(&SessionLease); 3] =
+            [|_| (), |lease| lease.interrupt(Timestamp(900)), SessionLease::end];
+        for (end, now) in ends.into_iter().zip([5_000, 1_000, 1_000]) {
+            let lease = SessionLease::expired();
+            assert!(respond(&lease, 0, 10, 10));
+            assert!(respond(&lease, 500, 11, 10), "a running lease does not wait");
+            end(&lease);
+            assert!(!respond(&lease, now, 13, 11));
+            assert!(!respond(&lease, now + 20, 14, 12));
+            assert!(respond(&lease, now + 40, 15, 13));
+        }
+    }
+
+    #[test]
+    fn a_response_from_before_a_fencing_grants_no_lease_after_it() {
+        let lease = SessionLease::expired();
+        assert!(!respond(&lease, 0, 10, 9));
+        lease.end();
+        assert!(!respond(&lease, 1_000, 13, 10));
+        lease.on_applied(Offset(13));
         assert_eq!(lease.until(), Timestamp(4_000));
     }
 }

@@ -3,7 +3,7 @@
 //! | state | registration | heartbeat | heartbeat, `want_fence` | heartbeat, `want_shutdown` | dead or session expired |
 //! |---|---|---|---|---|---|
 //! | unknown | fenced | refused | refused | refused | - |
-//! | fenced | fenced, new epoch | active once it has applied its registration | stays | may exit | - |
+//! | fenced | fenced, new epoch | active once it has applied its fencing | stays | may exit | - |
 //! | active | refused while it has a session, or from the same log directory while its heartbeats go on; then fenced, new epoch | stays | fenced | shutting down | fenced |
 //! | shutting down | as active | stays | fenced | fenced and may exit, once no partition needs it | fenced |
 //!
@@ -248,8 +248,11 @@ impl<'a> ClusterControl<'a> {
         if want_shutdown {
             may_shut_down = self.shut_down(&mut draft, liveness, registration);
         } else if registration.fenced {
-            if caught_up && !want_fence && !registration.shutting_down {
+            // With older metadata it would lead partitions that have moved (`fenced-until-applied`).
+            let has_applied = applied >= liveness.fencing_offset(broker, self.image.provenance.last_offset);
+            if has_applied && !want_fence && !registration.shutting_down {
                 self.unfence(&mut draft, registration);
+                liveness.on_unfenced(broker);
             }
         } else if want_fence {
             self.fence_into(&mut draft, liveness, broker);

@@ -97,6 +97,8 @@ struct Session {
     /// The metadata offset that all other active brokers must have applied before this one may exit; set
     /// during its shutdown.
     shutdown_offset: Option<Offset>,
+    /// While it is fenced: the metadata offset that it must apply to be unfenced.
+    fencing_offset: Option<Offset>,
 }
 
 impl Session {
@@ -117,6 +119,7 @@ impl Session {
             peer_report: None,
             dead: false,
             shutdown_offset: None,
+            fencing_offset: None,
         }
     }
 
@@ -160,7 +163,9 @@ impl Liveness {
     /// Starts a session for a broker that registered under `epoch`.
     pub(crate) fn on_registered(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Timestamp) {
         let pauses = self.sessions.remove(&broker).map(|session| session.pauses).unwrap_or_default();
-        self.sessions.insert(broker, Session { pauses, registered: Some(now), ..Session::new(epoch, now) });
+        let fencing_offset = Some(Offset(epoch.0));
+        let session = Session { pauses, registered: Some(now), fencing_offset, ..Session::new(epoch, now) };
+        self.sessions.insert(broker, session);
     }
 
     /// Ends the session of a broker that has exited or may exit.
@@ -418,6 +423,17 @@ impl Liveness {
     /// The epoch of the session of `broker`, which may have expired.
     pub(crate) fn epoch(&self, broker: BrokerId) -> Option<BrokerEpoch> {
         self.sessions.get(&broker).map(|session| session.epoch)
+    }
+
+    /// An offset at or after the one that has fenced `broker`. An image does not say which that was, so this is
+    /// `last_offset` as of the first call since the broker was active.
+    pub(crate) fn fencing_offset(&mut self, broker: BrokerId, last_offset: Offset) -> Offset {
+        let session = self.sessions.get_mut(&broker);
+        session.map_or(last_offset, |session| *session.fencing_offset.get_or_insert(last_offset))
+    }
+
+    pub(crate) fn on_unfenced(&mut self, broker: BrokerId) {
+        self.sessions.entry(broker).and_modify(|session| session.fencing_offset = None);
     }
 
     pub(crate) fn shutdown_offset(&self, broker: BrokerId) -> Option<Offset> {

@@ -28,6 +28,28 @@ fn a_registered_broker_is_fenced_until_it_has_applied_its_registration() {
 }
 
 #[test]
+fn a_broker_stays_fenced_until_it_has_applied_its_fencing() {
+    let mut cluster = Cluster::new(3);
+    let is_fenced_with = |cluster: &mut Cluster, applied| {
+        let epoch = cluster.epoch(1);
+        let request =
+            HeartbeatRequest { broker: b(1), epoch, applied, want_fence: false, want_shutdown: false };
+        cluster.send_heartbeat(&request).expect("it is registered").fenced
+    };
+    for fails_over in [false, false, true] {
+        cluster.fence(1);
+        let fencing = cluster.image.provenance.last_offset;
+        if fails_over {
+            cluster.liveness = Liveness::take_over(&cluster.image, &cluster.config, cluster.now);
+        }
+        assert!(is_fenced_with(&mut cluster, Offset(fencing.0 - 1)));
+        // It need not keep up with later changes.
+        cluster.start(2);
+        assert!(!is_fenced_with(&mut cluster, fencing));
+    }
+}
+
+#[test]
 fn heartbeats_of_strangers_are_refused() {
     let mut cluster = Cluster::new(1);
     let current = cluster.epoch(1);

@@ -56,7 +56,7 @@ fn no_lease_is_renewed_from_the_decision_to_fence_until_the_return_is_committed(
     renewals.revoke(b(1));
     assert_eq!(renewals.on_heartbeat(&committed, &request, CALM, now), None);
     for want_fence in [true, false] {
-        cluster.send_heartbeat(&HeartbeatRequest { want_fence, ..request }).expect("it is registered");
+        cluster.heartbeat_as(1, request.epoch, want_fence, false).expect("it is registered");
         renewals.sync(&mut cluster.liveness, &cluster.image, now);
         assert_eq!(renewals.on_heartbeat(&committed, &request, CALM, now), None);
     }

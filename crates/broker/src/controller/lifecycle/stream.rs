@@ -149,6 +149,7 @@ impl<'a> SessionStreams<'a> {
         let clock = self.options.clock;
         let cache = &self.options.cache;
         let applied = cache.settled_offset();
+        self.options.lease.on_applied(applied);
         let requested = *self.requested.borrow_and_update();
         let due = self.session.due_at(applied, requested);
         let silent = self.session.silent_at();
@@ -221,17 +222,32 @@ impl<'a> SessionStreams<'a> {
                 if let Some(sent_at) = self.session.oldest_sent_at() {
                     self.time.on_response(&accepted, sent_at, self.options.cache.applied_offset());
                 }
-                let accepted = HeartbeatResponse {
+                let response = HeartbeatResponse {
                     fenced: accepted.fenced,
                     may_shut_down: accepted.may_shut_down,
                     session_timeout_ms: accepted.session_timeout_ms,
                 };
-                let answered = self.session.on_answer(answer.sequence, accepted);
-                answered.ok_or_else(|| broken("a heartbeat response out of order"))
+                let answered = self.session.on_answer(answer.sequence, response);
+                let outcome = answered.ok_or_else(|| broken("a heartbeat response out of order"))?;
+                self.update_lease(outcome.lease_until, accepted.metadata_offset.map(Offset));
+                Ok(outcome)
             }
             Some(Outcome::Refusal(rejection)) => Err(self.on_rejection(&rejection)),
             None => Err(broken("a heartbeat response without a result")),
         }
+    }
+
+    /// A controller of 0.6.0 unfences a broker that has not applied its fencing, and so would lead partitions that have
+    /// moved. Until the upgrade is finalized, the broker therefore waits itself (`fenced-until-applied`).
+    fn update_lease(&self, lease_until: Option<Timestamp>, metadata_offset: Option<Offset>) {
+        let LifecycleOptions { lease, cache, clock, .. } = self.options;
+        let Some(until) = lease_until else { return lease.end() };
+        let sent = self.session.start_of_lease(until);
+        match metadata_offset.filter(|_| !cache.image().features.is_finalized_for_0_7()) {
+            Some(offset) => lease.renew_once_applied(offset, sent, until, clock.now()),
+            None => lease.renew(sent, until),
+        }
+        lease.on_applied(cache.settled_offset());
     }
 
     fn on_rejection(&self, rejection: &pb::RequestError) -> StreamEnd {
@@ -260,11 +276,7 @@ impl<'a> SessionStreams<'a> {
         answered: HeartbeatOutcome,
         contact: &mut impl FnMut(BrokerPhase, Duration),
     ) -> Option<SessionEnd> {
-        let HeartbeatOutcome { phase, lease_until } = answered;
-        match lease_until {
-            Some(until) => self.options.lease.renew(self.session.start_of_lease(until), until),
-            None => self.options.lease.end(),
-        }
+        let phase = answered.phase;
         if phase == BrokerPhase::Released {
             return Some(SessionEnd::Released);
         }
