@@ -53,8 +53,8 @@ pub use damage::{
 };
 pub use disk::file_cache::FileCache;
 pub use disk::log_dir::{
-    BURST_BYTES_MIN, CLEANED_FILE, FINGERPRINT_FILE, FailureListener, LOG_START_FILE, LogDir,
-    RECOVERY_POINT_FILE,
+    BURST_BYTES_MIN, CLEANED_FILE, FINGERPRINT_FILE, FLUSHED_END_FILE, FailureListener, LOG_START_FILE,
+    LogDir, RECOVERY_POINT_FILE,
 };
 pub use disk::names::{FileKind, segment_file_name};
 pub use disk::{checkpoint, fs};

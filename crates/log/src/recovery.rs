@@ -17,7 +17,8 @@
 //!
 //! **Torn tail or damage?** After a power cut, unflushed bytes may have any content. Such a *torn tail* is
 //! truncated, since it was never acknowledged. Damage below the flush point affects acknowledged records. It
-//! is reported as a [`DamagedRange`], nothing is truncated, and the offsets are never reused.
+//! is reported as a [`DamagedRange`], nothing is truncated, and the offsets are never reused. The same holds
+//! for damage below the checkpointed flushed end, and for a flipped bit anywhere.
 
 use std::sync::Arc;
 
@@ -279,8 +280,11 @@ fn list_files(
         listing = names::pass(dir, report)?;
     }
     let found = start::find(dir, topic_id, list.as_ref(), &mut listing)?;
-    listing.flushed_end =
-        list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end).max(options.flush_point.offset());
+    // After a truncation by 0.6.0, which does not know this checkpoint, only the high watermark is lower.
+    let checkpointed =
+        dir.log_dir().offset_in(OffsetKind::FlushedEnd, &dir.partition).min(options.high_watermark);
+    let listed = list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end);
+    listing.flushed_end = options.flush_point.offset().max(listed).max(checkpointed);
     listing.sparse_end = list.as_ref().map_or(Offset::ZERO, |list| list.sparse_end);
     let first = listing.segments.first().map(|first| first.base_offset);
     let list = match list {

@@ -38,7 +38,7 @@ async fn what_a_start_cuts_is_not_forgotten_if_it_crashes() {
     assert_eq!(open(&fs).lost(), Lost::Nothing);
     let damaged = lived().await;
     let end = damaged.stat(Path::new(LOG)).unwrap().unwrap().len;
-    damaged.flip(Path::new(LOG), end - 1, 1).unwrap();
+    damaged.flip(Path::new(LOG), end - 1, 3).unwrap();
     damaged.record();
     assert_eq!(open(&damaged).lost(), Lost::Unknown);
     let (mut crashes, mut points) = (0, damaged.crash_points());

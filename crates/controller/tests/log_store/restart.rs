@@ -223,9 +223,23 @@ fn a_log_that_lost_a_committed_entry_is_refused() {
         store.save_vote(&vote(1, 1, true)).await.unwrap();
         let killed = fs.crash_point().process_kill();
         let log = Path::new(DIRECTORY).join("00000000000000000000.log");
-        killed.flip(&log, 100, 1).unwrap();
+        killed.flip(&log, 100, 3).unwrap();
         let error = rejection(&killed);
         assert!(matches!(error, LogStoreError::CommittedLost { committed: 17, .. }), "{error}");
+    });
+}
+
+/// The stored commit index lags, so these entries may have been committed too.
+#[test]
+fn a_flipped_bit_in_the_newest_entries_is_refused() {
+    let fs = memory();
+    block_on(async {
+        let mut store = open(&fs);
+        append(&mut store, (0..20).map(|index| entry(1, index)).collect()).await.unwrap();
+        let killed = fs.crash_point().process_kill();
+        killed.flip(&Path::new(DIRECTORY).join("00000000000000000000.log"), 100, 1).unwrap();
+        let error = rejection(&killed);
+        assert!(matches!(error, LogStoreError::Damaged { .. }), "{error}");
     });
 }
 

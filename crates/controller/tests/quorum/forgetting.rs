@@ -98,7 +98,7 @@ fn a_voter_with_an_emptied_disk_does_not_vote_for_a_node_without_its_acknowledge
 #[test]
 fn a_voter_with_a_truncated_log_does_not_vote_for_a_node_without_its_acknowledged_entries() {
     let (mut cluster, [active, with, without], last) = Cluster::one_is_behind();
-    // A power cut, so that the end of the log is read again, plus one flipped bit there.
+    // A power cut, so that the end of the log is read again, plus a garbled byte there.
     let cut = cluster.disks[&with].crash_point().power_cut(&CrashPlan::nothing_pending());
     cluster.kill(active);
     cluster.kill(with);
@@ -114,7 +114,7 @@ fn a_voter_with_a_truncated_log_does_not_vote_for_a_node_without_its_acknowledge
 
 fn damage_the_end(fs: &MemoryFs) {
     let end = fs.stat(Path::new(LOG)).unwrap().unwrap().len;
-    fs.flip(Path::new(LOG), end - 1, 1).unwrap();
+    fs.flip(Path::new(LOG), end - 1, 3).unwrap();
 }
 
 #[test]

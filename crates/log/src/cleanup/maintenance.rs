@@ -102,7 +102,17 @@ impl Log {
             OffsetKind::LogStart => self.log_start_offset(),
             OffsetKind::Fingerprint => self.fingerprint_entry().unwrap_or(Offset::ZERO),
             OffsetKind::Cleaned => self.log_dir().offset_in(kind, self.partition()),
+            OffsetKind::FlushedEnd => self.flushed_end_entry().unwrap_or(Offset::ZERO),
         }
+    }
+
+    /// The end of the committed and flushed batches, if the stored recovery point does not cover them. Uncommitted
+    /// ones are left out, so that an ordinary truncation need not write the checkpoint.
+    pub(crate) fn flushed_end_entry(&self) -> Option<Offset> {
+        let end = self.flushed_end_offset().min(self.high_watermark());
+        let recovery_point = self.log_dir().offset_in(OffsetKind::RecoveryPoint, self.partition());
+        // Read the log start last. A log that restarts at a later offset publishes it first, before anything is durable.
+        (end > recovery_point && end > self.log_start_offset()).then_some(end)
     }
 
     /// The bytes that were appended since the last checkpoint. A recovery would have to read them.

@@ -7,6 +7,7 @@
 //! | `log-start-offset-checkpoint` | log directory | per partition, the log start, where it is past the first segment |
 //! | `cleaner-offset-checkpoint` | log directory | per partition, the end of the compacted part |
 //! | `segment-fingerprint-checkpoint` | log directory | per partition, a checksum that identifies its last segment; not in Kafka |
+//! | `flushed-offset-checkpoint` | log directory | per partition, the end of what is committed and flushed; not in Kafka |
 //! | `log-summaries` | log directory | per idle partition of a large node, what recovery would find; not in Kafka |
 //! | `meta.properties` | log directory | the cluster, node and id of the directory |
 //! | `.kafka_cleanshutdown` | log directory | written by a clean shutdown |

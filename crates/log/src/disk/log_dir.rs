@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 pub(crate) use self::offsets::OffsetKind;
 use self::offsets::Stored;
 pub use self::offsets::{
-    CLEANED_FILE, FINGERPRINT_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+    CLEANED_FILE, FINGERPRINT_FILE, FLUSHED_END_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE,
+    RECOVERY_POINT_FILE,
 };
 use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
@@ -55,6 +56,7 @@ pub struct LogDir {
     log_starts: Mutex<Stored>,
     cleaned: Mutex<Stored>,
     fingerprints: Mutex<Stored>,
+    flushed_ends: Mutex<Stored>,
     /// The `-stray` directories in which logs have set files aside, until the manager has added them to its
     /// list.
     pub(crate) new_strays: Mutex<Vec<PathBuf>>,
@@ -110,6 +112,7 @@ impl LogDir {
             log_starts: Mutex::default(),
             cleaned: Mutex::default(),
             fingerprints: Mutex::default(),
+            flushed_ends: Mutex::default(),
             recent_memory: Arc::default(),
             new_strays: Mutex::default(),
             sync_step: SyncStep::default(),

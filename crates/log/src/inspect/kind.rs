@@ -5,7 +5,9 @@ use std::path::Path;
 use klamm_types::Offset;
 
 use crate::disk::checkpoint::{LEADER_EPOCH_FILE, MetaProperties, PARTITION_METADATA_FILE};
-use crate::disk::log_dir::{CLEANED_FILE, FINGERPRINT_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::disk::log_dir::{
+    CLEANED_FILE, FINGERPRINT_FILE, FLUSHED_END_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+};
 use crate::disk::names::FileKind;
 use crate::manager::HIGH_WATERMARK_FILE;
 
@@ -48,7 +50,8 @@ impl ContentKind {
         match name {
             LEADER_EPOCH_FILE => return Some(Self::LeaderEpochs),
             PARTITION_METADATA_FILE => return Some(Self::TopicId),
-            RECOVERY_POINT_FILE | HIGH_WATERMARK_FILE | LOG_START_FILE | CLEANED_FILE | FINGERPRINT_FILE => {
+            RECOVERY_POINT_FILE | HIGH_WATERMARK_FILE | LOG_START_FILE | CLEANED_FILE | FINGERPRINT_FILE
+            | FLUSHED_END_FILE => {
                 return Some(Self::Offsets);
             }
             MetaProperties::FILE => return Some(Self::MetaProperties),

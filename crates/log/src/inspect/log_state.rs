@@ -10,6 +10,8 @@ use super::transactions::Transactions;
 #[derive(Debug)]
 pub(super) struct LogState {
     pub(super) settled: Settled,
+    /// The batches below must be intact too, although their indexes need not be.
+    pub(super) flushed_end: Offset,
     /// The leader epochs by their checkpoint; `None` if it is missing or invalid.
     pub(super) epochs: Option<LeaderEpochCache>,
     /// The least offset that the next batch may have.
@@ -28,6 +30,7 @@ impl LogState {
     pub(super) fn new(settled: Settled, epochs: Option<LeaderEpochCache>, base_offset: Offset) -> Self {
         Self {
             settled,
+            flushed_end: Offset::ZERO,
             epochs,
             expected: base_offset,
             epochs_from: Offset(i64::MAX),

@@ -44,6 +44,7 @@ pub(super) struct Checkpointed {
     /// The fingerprint of the partition's last segment, packed into an offset. It identifies the segment's
     /// first batch, and so reveals a file of another log.
     pub(super) fingerprint: Option<Offset>,
+    pub(super) flushed_end: Option<Offset>,
     /// The directory was closed cleanly.
     pub(super) clean_shutdown: bool,
     /// The directory keeps recovery points: a partition without one has no offset that is known to be
@@ -85,6 +86,7 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
     let segments = segments_to_check(dir, &files, report);
     let first = segments.first().map_or(Offset::ZERO, |first| first.base_offset);
     let mut state = LogState::new(settled, epochs, first);
+    state.flushed_end = checkpointed.flushed_end.min(checkpointed.high_watermark).unwrap_or(Offset::ZERO);
     if checkpointed.clean_shutdown {
         state.epochs_from = checkpointed.log_start_offset.unwrap_or(Offset::ZERO);
     }
@@ -104,7 +106,7 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
     }
     let log_end_offset = state.expected;
     let listed_end = list.as_ref().map_or(Offset::ZERO, SegmentList::flushed_end);
-    expected.check_gap(dir, log_end_offset.max(log_start)..listed_end, report);
+    expected.check_gap(dir, log_end_offset.max(log_start)..listed_end.max(state.flushed_end), report);
     check_epochs_end(dir, &state, log_end_offset, report);
     for offset in &files.snapshots {
         let path = dir.join(segment_file_name(*offset, FileKind::Snapshot));

@@ -12,7 +12,9 @@ use klamm_types::{LeaderEpoch, Offset};
 use super::{BATCH_BYTES_MAX, ContentKind, InspectError};
 use crate::disk::fs::{LogFile, LogFs, OpenMode};
 use crate::error::{Describe as _, StorageError};
-use crate::segment::scan::{BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner, read_batch};
+use crate::segment::scan::{
+    BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner, end_if_flipped, read_batch,
+};
 
 /// A file of batches: a segment, or a snapshot of a metadata log.
 #[derive(Debug)]
@@ -97,6 +99,12 @@ impl SegmentFile {
         let scanner = SoundScanner::new(self.file.as_ref(), 0..self.len, fit, BatchScanner::BULK_BUFFER)
             .promised(Promise::Everything, None);
         SegmentWalk { file: self, scanner, damaged: 0..0, after_damage: None }
+    }
+
+    /// Whether the invalid batch at `position` has a flipped bit. `expected` is the end of the batch before it.
+    pub(super) fn has_flipped_bit(&self, position: u64, expected: Offset) -> Result<bool, StorageError> {
+        let end = end_if_flipped(self.file.as_ref(), position..self.len, expected);
+        Ok(end.describe("read", &self.path)?.is_some())
     }
 
     /// The batch at `position`, whatever its checksum, or the reason why there is none.

@@ -122,18 +122,24 @@ impl Walk<'_> {
         while let Some(item) = walk.next_item()? {
             match item {
                 SegmentItem::Batch(batch) => self.on_batch(&batch)?,
-                SegmentItem::Damage(damage) => self.on_damage(&damage),
+                SegmentItem::Damage(damage) => self.on_damage(&damage)?,
             }
         }
         Ok(())
     }
 
-    fn on_damage(&mut self, damage: &Damage) {
+    /// Whether recovery takes an invalid batch for damage, and not for a torn write.
+    fn is_corrupt(&self, position: u64, offset: Offset) -> Result<bool, StorageError> {
+        let is_flushed = self.settled.covers(offset) || offset < self.state.flushed_end;
+        Ok(is_flushed || self.file.has_flipped_bit(position, offset)?)
+    }
+
+    fn on_damage(&mut self, damage: &Damage) -> Result<(), StorageError> {
         let end = damage.resumes_at.unwrap_or(self.file.len());
         let (reason, bytes) = (damage.reason, end - damage.position);
         let place = Place::of(&self.segment.path).at(damage.position).offset(self.state.expected);
         // Complete batches may follow a torn one: any part of unflushed data may survive.
-        if self.settled.covers(self.state.expected) {
+        if self.is_corrupt(damage.position, self.state.expected)? {
             self.report.error(place, Problem::NoBatch { reason, bytes });
         } else {
             self.report.note(place, Problem::TornWrite { reason, bytes });
@@ -142,6 +148,7 @@ impl Walk<'_> {
             offsets.on_damage(end, self.report);
         }
         self.lose_sight();
+        Ok(())
     }
 
     /// After damage, the largest timestamp and the starts of transactions are unknown.
@@ -160,7 +167,7 @@ impl Walk<'_> {
         }
         if let Some(reason) = batch.crc_error {
             let place = place(self.segment, batch);
-            if self.settled.covers(batch.header.base_offset()) {
+            if self.is_corrupt(batch.position, batch.header.base_offset())? {
                 self.report.error(place, Problem::Checksum { reason });
             } else {
                 let bytes = batch.header.size() as u64;

@@ -13,7 +13,7 @@ use super::state::StateFile;
 use crate::damage::{REMOTE_DAMAGE_FILE, SCRUB_POSITION_FILE};
 use crate::disk::checkpoint::{MetaProperties, OffsetCheckpoint, SUMMARIES_FILE};
 use crate::disk::fs::{DirEntry, LogFs};
-use crate::disk::log_dir::{FINGERPRINT_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::disk::log_dir::{FINGERPRINT_FILE, FLUSHED_END_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::error::Describe as _;
 use crate::flush::journal::{JOURNAL_FILE, LENGTH_FILE};
 use crate::manager::{HIGH_WATERMARK_FILE, METADATA_DIR, MISSING_PARTITIONS_FILE};
@@ -96,6 +96,7 @@ struct Checkpoints {
     high_watermarks: OffsetCheckpoint,
     log_starts: OffsetCheckpoint,
     fingerprints: OffsetCheckpoint,
+    flushed_ends: OffsetCheckpoint,
     clean_shutdown: bool,
     keeps_recovery_points: bool,
 }
@@ -109,12 +110,14 @@ impl Checkpoints {
         let high_watermarks = report.offsets(fs, &dir.join(HIGH_WATERMARK_FILE));
         let log_starts = report.offsets(fs, &dir.join(LOG_START_FILE));
         let fingerprints = report.offsets(fs, &dir.join(FINGERPRINT_FILE));
+        let flushed_ends = report.offsets(fs, &dir.join(FLUSHED_END_FILE));
         let clean_shutdown = report.state(fs, &dir.join(CLEAN_SHUTDOWN_FILE)).is_some();
         Self {
             recovery_points,
             high_watermarks,
             log_starts,
             fingerprints,
+            flushed_ends,
             clean_shutdown,
             keeps_recovery_points,
         }
@@ -126,6 +129,7 @@ impl Checkpoints {
             high_watermark: self.high_watermarks.0.get(partition).copied(),
             log_start_offset: self.log_starts.0.get(partition).copied(),
             fingerprint: self.fingerprints.0.get(partition).copied(),
+            flushed_end: self.flushed_ends.0.get(partition).copied(),
             clean_shutdown: self.clean_shutdown,
             keeps_recovery_points: self.keeps_recovery_points,
         }
@@ -200,8 +204,14 @@ fn note_directory(path: &Path, name: &str, report: &mut VerifyReport) {
 
 /// A file of the log directory itself. The checkpoints that concern partitions have been read before.
 fn check_file(fs: &dyn LogFs, path: &Path, name: &str, report: &mut VerifyReport) {
-    const READ_BEFORE: [&str; 5] =
-        [FINGERPRINT_FILE, RECOVERY_POINT_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, CLEAN_SHUTDOWN_FILE];
+    const READ_BEFORE: [&str; 6] = [
+        FINGERPRINT_FILE,
+        FLUSHED_END_FILE,
+        RECOVERY_POINT_FILE,
+        HIGH_WATERMARK_FILE,
+        LOG_START_FILE,
+        CLEAN_SHUTDOWN_FILE,
+    ];
     if READ_BEFORE.contains(&name) || NOT_CHECKED.contains(&name) {
         return;
     }

@@ -184,8 +184,8 @@ impl LogManager {
         }
     }
 
-    /// Writes the recovery points, high watermarks, log starts and fingerprints of a directory, as far as
-    /// they have changed.
+    /// Writes the recovery points, high watermarks, log starts, flushed ends and fingerprints of a directory,
+    /// as far as they have changed.
     pub(super) fn write_checkpoints(&self, managed: &ManagedDir) -> Result<(), LogError> {
         if !managed.points_lost {
             self.write_offsets(managed, OffsetKind::RecoveryPoint, |log| Some(log.recovery_point()))?;
@@ -193,6 +193,7 @@ impl LogManager {
         let past_zero = |offset| Some(offset).filter(|offset| *offset > Offset::ZERO);
         self.write_offsets(managed, OffsetKind::HighWatermark, |log| past_zero(log.high_watermark()))?;
         self.write_offsets(managed, OffsetKind::LogStart, |log| past_zero(log.log_start_offset()))?;
+        self.write_offsets(managed, OffsetKind::FlushedEnd, Log::flushed_end_entry)?;
         self.write_offsets(managed, OffsetKind::Fingerprint, |log| log.fingerprint_entry())
     }
 

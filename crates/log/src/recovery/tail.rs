@@ -2,8 +2,8 @@
 //! Invalid bytes that were never flushed are a torn write and are cut off; flushed ones are reported as
 //! damage.
 //!
-//! The *floor* is the segment in which reading begins. The segment list may show that more was flushed than
-//! the flush point says.
+//! The *floor* is the segment in which reading begins. The segment list and the checkpoint of flushed ends
+//! may show that more was flushed than the flush point says.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::error::{Describe as _, LogError};
 use crate::read::offsets::DamagedRange;
 use crate::segment::index::AbortedTxn;
 use crate::segment::indexing::{index_batch, seal_times, truncate_indexes};
-use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
+use crate::segment::scan::{BatchScanner, Fit, Promise, SECTOR, Scanned, Sound, SoundScanner};
 use crate::segment::{Place, Segment, floor_segment, is_out_of_reach};
 use crate::write::active_segment::ActiveSegment;
 
@@ -127,8 +127,6 @@ pub(super) fn pass(
     })
 }
 
-/// Disks write and lose no less than this at a time.
-const SECTOR: u64 = 512;
 /// A batch is never all zeros within this many bytes, which include its checksum.
 const NOT_ZERO_LEN: u64 = 21;
 
@@ -257,7 +255,10 @@ impl Walk<'_> {
                     self.report.scanned_bytes += batch.header.size() as u64;
                     self.accept(segment, &mut active, &batch)?;
                 }
-                Sound::Damage { .. } => is_damaged = true,
+                Sound::Damage { .. } => {
+                    is_damaged = true;
+                    self.flushed_end.advance_to(batches.promised_end().unwrap_or(Offset::ZERO));
+                }
                 Sound::Torn { position, followed } => {
                     self.report.batches_after_tear |= followed;
                     self.report.cut_may_have_been_flushed |= followed;

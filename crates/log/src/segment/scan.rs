@@ -7,10 +7,12 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
 use crate::disk::fs::{LogFile, read_exact_at, read_up_to_at};
 
 mod fit;
+mod flipped;
 mod search;
 mod sound;
 
 pub(crate) use fit::{Fit, Promise};
+pub(crate) use flipped::{SECTOR, end_if_flipped, flipped_bit};
 pub(crate) use sound::{Sound, SoundScanner};
 
 /// The start of the bytes that the CRC covers: the attributes.

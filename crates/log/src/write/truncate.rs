@@ -10,7 +10,8 @@
 //! 2. Durably lower the recovery point with the stored fingerprint, then the cleaner's checkpoint, then the
 //!    high watermark.
 //! 3. Durably remove the leader epochs from the new end on.
-//! 4. Keep flushes out, and show readers the new offsets, segments and damage.
+//! 4. Keep flushes out, and show readers the new offsets, segments and damage. Durably lower the checkpointed
+//!    flushed end.
 //! 5. Durably write `segment-list` without the removed segments.
 //! 6. Rename those segments to `.deleted`, newest first, and sync the directory.
 //! 7. Take the last remaining segment out of the journal, cut its indexes and its file, and sync them.
@@ -125,6 +126,7 @@ impl<'a> LogWriter<'a> {
         self.forget_bound_position();
         self.damage.truncate_ranges(end);
         active.condition.forget_checksums();
+        self.lower_flushed_end(end)?;
         self.flusher().sync_segment_list(Offset::ZERO)?;
         self.drop_segments(dropped, now)?;
         self.cut_segment(active, position, end)?;
@@ -156,7 +158,7 @@ impl<'a> LogWriter<'a> {
         self.cut_epochs(Offset::ZERO)?;
         let running = self.exclude_flushes();
         Offsets::store(&self.offsets.flushed_start, self.flushed_start_offset().min(offset));
-        for published in [&self.offsets.flushed_end, &self.offsets.log_start, &self.offsets.high_watermark] {
+        for published in [&self.offsets.log_start, &self.offsets.flushed_end, &self.offsets.high_watermark] {
             Offsets::store(published, offset);
         }
         Offsets::store(&self.offsets.log_end, offset);
@@ -172,6 +174,7 @@ impl<'a> LogWriter<'a> {
         self.forget_bound_position();
         self.damage.clear();
         self.compaction.truncate(Offset::ZERO);
+        self.lower_flushed_end(recovery_point)?;
         // A crash may leave the old segments, and nothing before them is lost then.
         self.flusher().sync_segment_list(segments[0].base_offset())?;
         self.drop_segments(&segments, now)?;
@@ -230,6 +233,13 @@ impl<'a> LogWriter<'a> {
         Offsets::store(&self.offsets.high_watermark, self.high_watermark().min(end));
         let lowered = |stored: Option<Offset>| (stored? > end).then_some(end);
         self.dir.log_dir().update_offset(OffsetKind::HighWatermark, self.partition(), lowered)
+    }
+
+    /// Durably lowers the checkpointed flushed end. Flushes must be excluded and the offset in memory must be lowered,
+    /// or a concurrent checkpoint would write the old one again.
+    fn lower_flushed_end(&self, end: Offset) -> Result<(), LogError> {
+        let lowered = |stored: Option<Offset>| (stored? > end).then_some(end);
+        self.dir.log_dir().update_offset(OffsetKind::FlushedEnd, self.partition(), lowered)
     }
 
     /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the

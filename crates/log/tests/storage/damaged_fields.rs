@@ -150,23 +150,17 @@ fn a_sealed_segment_after_the_recovery_point_adds_no_leader_epoch_that_never_was
 }
 
 #[test]
-fn after_the_recovery_point_a_batch_whose_offset_or_epoch_jumps_is_cut_with_the_tail() {
-    for byte in [5, 13] {
-        let (disk, size) = twenty();
-        let (log, _) = disk.open();
-        for _ in 0..10 {
-            append(&log, batch(1)).unwrap();
-        }
-        let disk = disk.copy();
-        disk.flip(FIRST_LOG, size * 25 + byte, 1);
-        let (log, report) = disk.open();
-        assert_eq!(
-            (log.log_end_offset(), log.latest_epoch()),
-            (Offset(25), Some(LeaderEpoch(1))),
-            "byte {byte}"
-        );
-        assert!(report.cut_may_have_been_flushed);
+fn after_the_recovery_point_a_batch_with_a_garbled_offset_is_cut_with_the_tail() {
+    let (disk, size) = twenty();
+    let (log, _) = disk.open();
+    for _ in 0..10 {
+        append(&log, batch(1)).unwrap();
     }
+    let disk = disk.copy();
+    disk.flip(FIRST_LOG, size * 25 + 5, 3);
+    let (log, report) = disk.open();
+    assert_eq!((log.log_end_offset(), log.latest_epoch()), (Offset(25), Some(LeaderEpoch(1))));
+    assert!(report.cut_may_have_been_flushed);
 }
 
 #[test]
@@ -176,12 +170,78 @@ fn after_the_recovery_point_a_last_batch_with_a_wrong_base_offset_is_cut() {
     append(&log, batch(1)).unwrap();
     append(&log, batch(1)).unwrap();
     log.flush().unwrap();
-    for bit in 0..64 {
+    for byte in 0..8 {
         let disk = written.copy();
-        disk.flip(FIRST_LOG, size * 21 + bit / 8, 1 << (bit % 8));
+        disk.flip(FIRST_LOG, size * 21 + byte, 3);
         let (log, report) = disk.open();
-        assert_eq!((log.log_end_offset(), report.truncated_bytes), (Offset(21), size), "bit {bit}");
-        assert!(report.cut_may_have_been_flushed, "bit {bit}");
+        assert_eq!((log.log_end_offset(), report.truncated_bytes), (Offset(21), size), "byte {byte}");
+        assert!(report.cut_may_have_been_flushed, "byte {byte}");
+    }
+}
+
+#[test]
+fn after_the_recovery_point_a_flipped_bit_costs_only_its_batch() {
+    let written = Disk::new(LogConfig::default());
+    let (log, _) = written.open();
+    for _ in 0..4 {
+        append(&log, batch(2)).unwrap();
+    }
+    log.flush().unwrap();
+    let size = log.size_bytes() / 4;
+    for (number, bit) in [0, 1, 3].into_iter().flat_map(|number| (0..size * 8).map(move |bit| (number, bit)))
+    {
+        let mut disk = written.copy();
+        disk.flip(FIRST_LOG, size * number + bit / 8, 1 << (bit % 8));
+        let hit = DamagedRange { start: Offset(2 * number as i64), end: Offset(2 * number as i64 + 2) };
+        for start in ["first", "second"] {
+            let (log, report) = disk.open();
+            let what = format!("{start} start, bit {bit} of batch {number}");
+            assert_eq!((report.truncated_bytes, log.log_end_offset()), (0, Offset(8)), "{what}");
+            // No checksum covers the leader epoch, and at either end of the log no neighbour may contradict it.
+            let may_pass = number != 1 && (12..16).contains(&(bit / 8));
+            assert!(report.damage == [hit] || (may_pass && report.damage.is_empty()), "{what}: {report:?}");
+            disk = disk.copy();
+        }
+    }
+}
+
+#[test]
+fn a_torn_tail_after_a_flipped_bit_is_cut() {
+    let (disk, size) = twenty();
+    let (log, _) = disk.open();
+    for _ in 0..5 {
+        append(&log, batch(1)).unwrap();
+    }
+    let disk = disk.copy();
+    disk.flip(FIRST_LOG, size * 22 - 3, 1);
+    disk.fs.open(Path::new(FIRST_LOG), OpenMode::Write).unwrap().set_len(size * 25 - 1).unwrap();
+    let (log, report) = disk.open();
+    assert_eq!(report.damage, [DamagedRange { start: Offset(21), end: Offset(22) }]);
+    assert_eq!((log.log_end_offset(), log.size_bytes()), (Offset(24), size * 24));
+}
+
+/// A sector with only a few bytes of a batch may differ from zeros in one bit.
+#[test]
+fn a_missing_sector_is_never_taken_for_a_flipped_bit() {
+    let with_value = |value: &[u8]| {
+        let mut builder = BatchBuilder::new(Compression::NONE);
+        builder.append(&NewRecord::new(NOW, None, Some(value))).unwrap();
+        builder
+    };
+    for (padding, is_first_lost) in (340..444).flat_map(|padding| [(padding, true), (padding, false)]) {
+        let disk = Disk::new(LogConfig::default());
+        let (log, _) = disk.open();
+        append(&log, with_value(&vec![b'v'; padding])).unwrap();
+        let start = log.size_bytes();
+        append(&log, with_value(&[1])).unwrap();
+        let end = log.size_bytes();
+        if start < 512 && end > 512 {
+            let lost = if is_first_lost { start..512 } else { 512..end };
+            let disk = disk.copy();
+            let file = disk.fs.open(Path::new(FIRST_LOG), OpenMode::Write).unwrap();
+            write_all_at(file.as_ref(), &vec![0; (lost.end - lost.start) as usize], lost.start).unwrap();
+            assert_eq!(disk.open().1.damage, [], "{lost:?} of {start}..{end}");
+        }
     }
 }
 
@@ -509,10 +569,10 @@ fn an_unflushed_tail_is_distinguished_from_a_damaged_one() {
     assert!(!may_have_been_flushed(|_| vec![0; 2_000]));
     assert!(!may_have_been_flushed(|_| vec![0; 70]));
     assert!(!may_have_been_flushed(|next| next[..60].to_vec()));
-    // A batch with a flipped bit, one with a missing end, and zeros followed by a batch.
+    // A batch with a garbled byte, one with a missing end, and zeros followed by a batch.
     assert!(may_have_been_flushed(|next| {
         let mut rotten = next;
-        *rotten.last_mut().unwrap() ^= 1;
+        *rotten.last_mut().unwrap() ^= 3;
         rotten
     }));
     assert!(may_have_been_flushed(|next| next[..next.len() - 1].to_vec()));

@@ -371,10 +371,14 @@ fn a_torn_write_past_the_recovery_point_is_a_note() {
     let torn = files(&fs, ContentKind::Batches).pop().unwrap();
     let end = if torn == path { end } else { 0 };
     for position in [end + 40, end + 8] {
+        // No torn write changes only one bit.
         fs.flip(&torn, position, 0x40).unwrap();
+        assert!(!check(&fs).is_sound());
+        fs.flip(&torn, position, 0x20).unwrap();
         let report = check(&fs);
         assert!(report.is_sound(), "{:?}", report.findings);
         assert!(codes(&report).contains(&"torn_write"));
+        fs.flip(&torn, position, 0x60).unwrap();
     }
     // Below the recovery point nothing may be torn.
     let first = &files(&fs, ContentKind::Batches)[0];

@@ -10,6 +10,7 @@ mod compacted;
 mod crash;
 mod damaged_fields;
 mod faults;
+mod flushed_ends;
 mod foreign_segments;
 mod inspect;
 mod journal;

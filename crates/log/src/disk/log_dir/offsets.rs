@@ -22,6 +22,9 @@ pub const CLEANED_FILE: &str = "cleaner-offset-checkpoint";
 /// The file with the fingerprints of the last segments of a directory's partitions.
 pub const FINGERPRINT_FILE: &str = "segment-fingerprint-checkpoint";
 
+/// The file with the offsets up to which the partitions of a directory are both committed and flushed.
+pub const FLUSHED_END_FILE: &str = "flushed-offset-checkpoint";
+
 /// The offset checkpoints of a directory, one file each. Each is cached as last read or written. Its lock is
 /// held from determining the new content until that is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,6 +37,9 @@ pub(crate) enum OffsetKind {
     /// The fingerprint of the last segment, which identifies its first batch (see `segment::fingerprint`). It
     /// is stored like an offset, but is none.
     Fingerprint,
+    /// The end of the committed batches that are durable. Unlike the recovery point, it says nothing about their
+    /// indexes, so it advances without a sync of the log. Only logs that are ahead of that point have a row.
+    FlushedEnd,
 }
 
 /// A checkpoint of the directory, as it was last read or written.
@@ -51,8 +57,14 @@ impl Stored {
 }
 
 impl OffsetKind {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::RecoveryPoint, Self::HighWatermark, Self::LogStart, Self::Cleaned, Self::Fingerprint];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::RecoveryPoint,
+        Self::HighWatermark,
+        Self::LogStart,
+        Self::Cleaned,
+        Self::Fingerprint,
+        Self::FlushedEnd,
+    ];
 
     pub(crate) fn file(self) -> &'static str {
         match self {
@@ -61,6 +73,7 @@ impl OffsetKind {
             Self::LogStart => LOG_START_FILE,
             Self::Cleaned => CLEANED_FILE,
             Self::Fingerprint => FINGERPRINT_FILE,
+            Self::FlushedEnd => FLUSHED_END_FILE,
         }
     }
 }
@@ -288,6 +301,7 @@ impl LogDir {
             OffsetKind::LogStart => &self.log_starts,
             OffsetKind::Cleaned => &self.cleaned,
             OffsetKind::Fingerprint => &self.fingerprints,
+            OffsetKind::FlushedEnd => &self.flushed_ends,
         };
         stored.lock()
     }

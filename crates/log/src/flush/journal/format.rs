@@ -21,6 +21,8 @@ use std::io::Write as _;
 use klamm_types::{Offset, TopicPartition};
 use uuid::Uuid;
 
+use crate::segment::scan::flipped_bit;
+
 /// A power cut tears a write only between sectors of this size.
 const SECTOR_LEN: usize = 512;
 /// A whole sector, so that a torn frame cannot damage the header.
@@ -29,8 +31,6 @@ const MAGIC: &[u8; 8] = b"KLAMMJNL";
 const VERSION_WITHOUT_LAPS: u16 = 1;
 const VERSION_WITH_LAPS: u16 = 2;
 const FRAME_HEADER_LEN: usize = 16;
-/// The polynomial of CRC-32C, with the lowest bit first.
-const CRC_POLYNOMIAL: u32 = 0x82f6_3b78;
 /// A wrong bit counts as damage only if the frame has at least this many bytes in that bit's sector. With
 /// fewer, the write may be torn, and the sector's old bytes may differ from the new ones in one bit by
 /// chance.
@@ -239,12 +239,8 @@ fn find_flipped_byte(file: &[u8], position: usize, salt: Salt) -> Option<(usize,
             return Some((position + bit / 8, end));
         }
     }
-    // A CRC is linear: how a flipped bit changes it depends only on that bit's distance from the end.
     let (difference, end) = compare(header)?;
-    let next = |change: &u32| Some((change >> 1) ^ ((change & 1) * CRC_POLYNOMIAL));
-    let changes = std::iter::successors(Some(CRC_POLYNOMIAL), next);
-    let bits_after = changes.take((end - start) * 8).position(|change| change == difference)?;
-    Some((end - 1 - bits_after / 8, end))
+    Some((start + flipped_bit(difference, end - start)? / 8, end))
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {

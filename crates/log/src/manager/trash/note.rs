@@ -16,23 +16,30 @@ use crate::log::Log;
 
 pub(super) const FILE: &str = "trash-note";
 
+/// The checkpoints that a note has entries of. A log gets a checkpoint before it goes to the trash, so its recovery point
+/// is its flushed end.
+const KINDS: [OffsetKind; 5] = [
+    OffsetKind::RecoveryPoint,
+    OffsetKind::HighWatermark,
+    OffsetKind::LogStart,
+    OffsetKind::Cleaned,
+    OffsetKind::Fingerprint,
+];
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Note {
-    /// The entries, in the order of [`OffsetKind::ALL`].
-    offsets: [Offset; OffsetKind::ALL.len()],
+    /// The entries, in the order of [`KINDS`].
+    offsets: [Offset; KINDS.len()],
     pub(super) evidence: String,
 }
 
 impl Note {
     pub(super) fn of(log: &Log, evidence: &str) -> Self {
-        Self {
-            offsets: OffsetKind::ALL.map(|kind| log.checkpoint_entry(kind)),
-            evidence: evidence.to_owned(),
-        }
+        Self { offsets: KINDS.map(|kind| log.checkpoint_entry(kind)), evidence: evidence.to_owned() }
     }
 
     pub(super) fn offset(&self, kind: OffsetKind) -> Offset {
-        let mut entries = OffsetKind::ALL.into_iter().zip(self.offsets);
+        let mut entries = KINDS.into_iter().zip(self.offsets);
         entries.find(|(other, _)| *other == kind).map_or(Offset::ZERO, |(_, offset)| offset)
     }
 
@@ -52,7 +59,7 @@ impl Note {
     pub(super) fn read(fs: &dyn LogFs, log_path: &Path) -> Option<Self> {
         let text = read_text(fs, &log_path.join(FILE)).ok()??;
         let mut values = text.lines().skip(1).filter_map(|line| Some(line.split_once(": ")?.1));
-        let mut offsets = [Offset::ZERO; OffsetKind::ALL.len()];
+        let mut offsets = [Offset::ZERO; KINDS.len()];
         for offset in &mut offsets {
             *offset = Offset(values.next()?.parse().ok()?);
         }
@@ -61,7 +68,7 @@ impl Note {
     }
 
     fn render(&self) -> String {
-        let entries = OffsetKind::ALL.map(|kind| format!("{}: {}\n", kind.file(), self.offset(kind).0));
+        let entries = KINDS.map(|kind| format!("{}: {}\n", kind.file(), self.offset(kind).0));
         let text = format!("version: 0\n{}evidence: {}\n", entries.concat(), self.evidence);
         format!("{text}checksum: {}\n", crc32c::crc32c(text.as_bytes()))
     }

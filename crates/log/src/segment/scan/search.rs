@@ -15,13 +15,13 @@ use super::{BatchScanner, ScanError, Scanned};
 use crate::disk::fs::{LogFile, read_up_to_at};
 
 /// The position of the length in a batch.
-const LENGTH_AT: usize = 8;
+pub(super) const LENGTH_AT: usize = 8;
 /// The position of the checksum in a batch; the bytes that it covers follow.
-const CRC_AT: u64 = 17;
+pub(super) const CRC_AT: u64 = 17;
 /// The position of the magic byte in a batch.
-const MAGIC_AT: usize = 16;
+pub(super) const MAGIC_AT: usize = 16;
 /// The magic byte of a batch.
-const MAGIC: u8 = 2;
+pub(super) const MAGIC: u8 = 2;
 /// This many consecutive batches cannot be a coincidence.
 const CHAIN_MAX: usize = 64;
 /// A walk spends at most this many times the file's size on searching for the next valid batch ...

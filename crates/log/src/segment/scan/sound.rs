@@ -8,7 +8,7 @@
 //!
 //! Invalid bytes are *damage* if they had been flushed, and otherwise a *torn tail*: a write that a crash has
 //! interrupted. A `Promise` says which bytes had been flushed, and a `Fit` which offsets and leader epochs
-//! the next batch may have.
+//! the next batch may have. A [flipped bit](super::flipped) is damage wherever it is.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,6 +17,7 @@ use klamm_record::{BatchError, BatchHeader};
 use klamm_types::{LeaderEpochCache, Offset, mutant};
 
 use super::fit::{Fit, Promise};
+use super::flipped::end_if_flipped;
 use super::search::{BatchSearch, verify};
 use super::{BatchScanner, ScanError, Scanned};
 use crate::disk::fs::LogFile;
@@ -129,14 +130,32 @@ impl<'f> SoundScanner<'f> {
     /// The next item; `None` at the end.
     pub(crate) fn next(&mut self) -> io::Result<Option<Sound>> {
         loop {
-            if let Some(item) = self.ready.pop_front() {
-                return Ok(Some(item));
+            match self.ready.pop_front() {
+                Some(Sound::Torn { position, .. }) if self.promise_if_flipped(position)? => {}
+                Some(item) => return Ok(Some(item)),
+                None if self.is_done => return Ok(None),
+                None => self.step()?,
             }
-            if self.is_done {
-                return Ok(None);
-            }
-            self.step()?;
         }
+    }
+
+    /// The end of the offsets whose damage is no torn tail, as far as the walk has come.
+    pub(crate) fn promised_end(&self) -> Option<Offset> {
+        match self.promise {
+            Promise::Below(promised) => Some(promised),
+            Promise::Everything | Promise::IfFollowed => None,
+        }
+    }
+
+    /// If the batch at `position` has a flipped bit, extends the promise to it and reads it again. Returns whether it has.
+    fn promise_if_flipped(&mut self, position: u64) -> io::Result<bool> {
+        let end = end_if_flipped(self.file, position..self.size, self.fit.expected)?;
+        let Some(end) = end.filter(|end| Some(*end) > self.promised_end()) else { return Ok(false) };
+        self.promise = Promise::Below(end);
+        self.search = BatchSearch::new(self.file, self.size, self.promise);
+        self.scanner = BatchScanner::new(self.file, position, self.size, self.buffer_capacity);
+        self.is_done = false;
+        Ok(true)
     }
 
     fn step(&mut self) -> io::Result<()> {
