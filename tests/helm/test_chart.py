@@ -48,6 +48,7 @@ def secrets() -> dict[str, dict[str, str]]:
         "klamm-nodes": {"secret": "0123456789abcdef" * 3},
         "klamm-admin": {"password": PASSWORD + "\n"},
         "klamm-tls": {"tls.key": key, "tls.crt": certificate, "ca.crt": certificate},
+        "backup": {"key": "fedcba9876543210" * 2},
         "outside": {"tls.key": key, "tls.crt": certificate},
         "source": {"mirror.properties": "security.protocol=SSL"},
     }
@@ -251,6 +252,12 @@ class Nodes(unittest.TestCase):
         for number in [2, 3]:
             self.start(parse(read(MANIFEST)), number)
         self.assertEqual(self.start(release(1), 0).variables["CLUSTER_ID"], "shop_klamm")
+
+    def test_the_nodes_read_the_backup_key(self) -> None:
+        objects = parse(template({"tieredStorage": {"url": "file:///var/lib/klamm", "backupKeySecret": "backup"}}))
+        self.start(objects, 0)
+        weak = Pod(objects["StatefulSet/klamm"], objects, {**secrets(), "backup": {"key": "short"}}).run(CHECK)
+        self.assertIn("klamm.remote.backup.key.file cannot be used", weak.output)
 
     def test_the_texts_of_users_stay_texts(self) -> None:
         objects = parse(everything())

@@ -1,11 +1,12 @@
 //! Backs up the metadata to the object store, so that `klamm restore` can rebuild the cluster from the store
 //! alone.
 //!
-//! This file has the task that decides when. `writer.rs` writes and deletes backups, and `claim.rs` carries
-//! out `klamm tier claim`.
+//! This file has the task that decides when. `writer.rs` writes and deletes backups, `secrets.rs` keeps secrets
+//! out of those that are not encrypted, and `claim.rs` carries out `klamm tier claim`.
 
 mod claim;
 mod schema_copies;
+mod secrets;
 mod writer;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use tokio::sync::watch;
 
 pub use self::claim::{ClaimPreview, TopicPreview};
 use self::schema_copies::SchemaCopies;
+pub use self::secrets::OmittedSecrets;
 pub use self::writer::{BackupFailure, Backups};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
@@ -56,6 +58,8 @@ pub(crate) struct BackupTask {
     key_change: KeyChange,
     /// Whether the last pruning has found a backup that this broker cannot open.
     has_key_error: bool,
+    /// Whether this task has removed the secrets from the backups of earlier releases.
+    has_removed_old_secrets: bool,
     status: watch::Sender<BackupStatus>,
 }
 
@@ -85,6 +89,7 @@ impl BackupTask {
             written: None,
             key_change,
             has_key_error: false,
+            has_removed_old_secrets: false,
             status: watch::Sender::default(),
         })
     }
@@ -164,6 +169,12 @@ impl BackupTask {
                 );
             }
             self.has_key_error = key_error.is_some();
+            // Until the upgrade is finalized, a broker of 0.6.0 may write more such backups, and an operator
+            // may still want to restore users from them.
+            if rank == 0 && image.features.is_finalized_for_0_7() && !self.has_removed_old_secrets {
+                self.backups.remove_old_secrets(&surveyed.survey.backups).await?;
+                self.has_removed_old_secrets = true;
+            }
         }
         Ok(())
     }

@@ -104,6 +104,9 @@ tieredStorage:
   url: ""
   # A Secret whose key `credentials` is an AWS credentials file, a Google service account key or an Azure key.
   existingSecret: ""
+  # A Secret whose key `key` encrypts the metadata backups. Without one, they leave out SCRAM users and other secrets.
+  # A restore needs this key, so keep a copy outside Kubernetes.
+  backupKeySecret: ""
 
 provisioning:
   # Topics that a job creates or changes after each install and upgrade. Each has a `name`, and may have `partitions`,

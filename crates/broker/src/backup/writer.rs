@@ -3,16 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_metadata::MetadataImage;
+use klamm_metadata::{MetadataImage, ReplayError};
 use klamm_tier::backup::{Backup, BackupError, BackupName, KeyChange, Pruning};
 use klamm_tier::ownership::Owner;
 use klamm_tier::{OwnershipError, RemoteError, StoreError, Tier};
+use klamm_types::Timestamp;
 
 use super::schema_copies::{SchemaCopies, SchemasMissing};
+use super::secrets::without_secrets;
 use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::metadata::{ImageFile, MetadataCache};
-use crate::tier::bucket::{Bucket, Surveyed};
+use crate::tier::bucket::{Bucket, Surveyed, reading};
 use crate::tier::error::BucketError;
 
 /// The time for the upload of schemas, beyond the intervals after which it begins.
@@ -24,6 +26,8 @@ pub enum BackupFailure {
     Bucket(#[from] BucketError),
     #[error("cannot encode the backup: {0}")]
     Encoding(#[from] BackupError),
+    #[error("cannot remove the secrets from the backup: {0}")]
+    Secrets(#[from] ReplayError),
     #[error(transparent)]
     Schemas(#[from] SchemasMissing),
     #[error(transparent)]
@@ -74,15 +78,45 @@ impl Backups {
             // The grace counts from this time, so a time that is too early would shorten it.
             made_at: position.and(self.clock.agreed()).map(|agreed| agreed.max(made_at)),
         };
-        let image = self.schemas.complete(image, self.schema_patience()).await?;
-        let file = ImageFile { cluster_id: self.cluster_id.clone(), image };
+        let mut image = self.schemas.complete(image, self.schema_patience()).await?;
+        if self.tier.config().backup_key.is_none() {
+            image = stripped(image.clone()).await?.unwrap_or(image);
+        }
+        self.put(name, made_at, ImageFile { cluster_id: self.cluster_id.clone(), image }).await?;
+        Ok(name)
+    }
+
+    /// Rewrites the unencrypted backups of releases up to 0.6.0 without their secrets. They would otherwise stay
+    /// for the grace, and the last ones until the metadata changes. `listed` has all backups, oldest first.
+    pub(super) async fn remove_old_secrets(&self, listed: &[BackupName]) -> Result<(), BackupFailure> {
+        // With a key, `prune` deletes the unencrypted backups.
+        if self.tier.config().backup_key.is_some() {
+            return Ok(());
+        }
+        for &name in listed {
+            let (made_at, file) = match reading::read(self.tier.config(), name).await {
+                Ok(Ok(opened)) => opened,
+                Ok(Err(_)) | Err(StoreError::Missing { .. }) => continue,
+                Err(error) => return Err(error.into()),
+            };
+            if file.image.features.is_finalized_for_0_7() {
+                break;
+            }
+            if let Some(image) = stripped(file.image).await? {
+                self.put(name, made_at, ImageFile { cluster_id: file.cluster_id, image }).await?;
+                tracing::info!(backup = %name.key(), "removed the secrets from an unencrypted backup");
+            }
+        }
+        Ok(())
+    }
+
+    async fn put(&self, name: BackupName, made_at: Timestamp, file: ImageFile) -> Result<(), BackupFailure> {
         let key = self.tier.config().backup_key.clone();
         let sealing =
             run_blocking(move || Backup { made_at, image: file.to_bytes().into() }.seal(name, key.as_ref()));
         let bytes = sealing.await.map_err(|_| StoreError::Closed)??;
         tracing::debug!(offset = %name.offset, bytes = bytes.len(), "backing up the metadata");
-        self.tier.store().put(&name.key(), bytes).await?;
-        Ok(name)
+        Ok(self.tier.store().put(&name.key(), bytes).await?)
     }
 
     /// Deletes the backups from before the grace, and the marks that a backup has replaced. Backups with an
@@ -121,4 +155,9 @@ impl Backups {
         let tasks_ms = limits.task_interval_ms.saturating_mul(2).saturating_add(SCHEMA_UPLOAD_MS);
         Duration::from_millis(limits.backup_interval_ms.saturating_add(tasks_ms).unsigned_abs())
     }
+}
+
+/// Runs [`without_secrets`], which takes long if there are many users.
+async fn stripped(image: MetadataImage) -> Result<Option<MetadataImage>, BackupFailure> {
+    Ok(run_blocking(move || without_secrets(&image)).await.map_err(|_| StoreError::Closed)??)
 }

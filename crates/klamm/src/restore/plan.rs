@@ -121,12 +121,29 @@ fn missing(plan: &RestorePlan) -> Vec<String> {
             listed(&plan.narrowed_topics)
         ));
     }
+    lines.extend(missing_secrets(plan));
     lines.push("schemas that were registered after the backup; new ones skip a million ids".to_owned());
     lines.push("changes of the metadata after the backup, and settings of single brokers".to_owned());
     lines.push(
         "the progress of share groups, and transactional ids; a transaction at an END may be partial"
             .to_owned(),
     );
+    lines
+}
+
+fn missing_secrets(plan: &RestorePlan) -> Vec<String> {
+    const CAUSE: &str = "since the backup was made without klamm.remote.backup.key.file";
+    let omitted = &plan.omitted_secrets;
+    let mut lines = Vec::new();
+    if !omitted.users.is_empty() {
+        lines.push(format!("SCRAM users, {CAUSE}; their ACLs and quotas stay: {}", listed(&omitted.users)));
+    }
+    if omitted.delegation_tokens > 0 {
+        lines.push(format!("delegation tokens, {CAUSE}: {}", omitted.delegation_tokens));
+    }
+    if !omitted.settings.is_empty() {
+        lines.push(format!("passwords and keys in dynamic settings: {}", listed(&omitted.settings)));
+    }
     lines
 }
 

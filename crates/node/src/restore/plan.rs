@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use klamm_broker::backup::OmittedSecrets;
 use klamm_broker::metadata::ImageFile;
 use klamm_metadata::{
     ConfigResource, MetadataDelta, MetadataImage, MetadataRecord, ReplayError, TopicImage, is_always_copied,
@@ -46,6 +47,7 @@ pub struct RestorePlan {
     pub narrowed_topics: Vec<TopicName>,
     pub users: usize,
     pub acls: usize,
+    pub omitted_secrets: OmittedSecrets,
     pub lifted_limits: Vec<LiftedLimit>,
     pub(super) image: MetadataImage,
     /// See [`Backups::newest`].
@@ -118,6 +120,7 @@ impl RestorePlan {
                 .filter(|(resource, _)| matches!(resource, ConfigResource::User(_)))
                 .count(),
             acls: image.configs.acls_from("").count(),
+            omitted_secrets: OmittedSecrets::of(&image),
             lifted_limits: Vec::new(),
             image,
             newest,

@@ -166,6 +166,9 @@ spec:
         {{- if .Values.tieredStorage.existingSecret }}
         - {name: store, mountPath: /run/klamm-store, readOnly: true}
         {{- end }}
+        {{- if .Values.tieredStorage.backupKeySecret }}
+        - {name: backup-key, mountPath: /run/klamm-backup, readOnly: true}
+        {{- end }}
         {{- range .Values.extraVolumeMounts }}
         - {{ toJson . }}
         {{- end }}
@@ -187,6 +190,10 @@ spec:
     {{- with .Values.tieredStorage.existingSecret }}
     - name: store
       secret: {secretName: {{ quote . }}, defaultMode: 288}
+    {{- end }}
+    {{- with .Values.tieredStorage.backupKeySecret }}
+    - name: backup-key
+      secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: key, path: key}]}
     {{- end }}
     {{- range .Values.extraVolumes }}
     - {{ toJson . }}

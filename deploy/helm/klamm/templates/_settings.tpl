@@ -60,6 +60,9 @@
 {{- $_ := set $settings "klamm.remote.credentials" "file" }}
 {{- $_ := set $settings "klamm.remote.credentials.file" "/run/klamm-store/credentials" }}
 {{- end }}
+{{- if .Values.tieredStorage.backupKeySecret }}
+{{- $_ := set $settings "klamm.remote.backup.key.file" "/run/klamm-backup/key" }}
+{{- end }}
 {{- range $name, $value := .Values.config }}
 {{- if not (kindIs "invalid" $value) }}
 {{- $_ := set $settings $name (include "klamm.text" $value) }}

@@ -119,8 +119,10 @@
 {{- end }}
 {{- end }}
 
-{{- if and .Values.tieredStorage.existingSecret (not (get $settings "klamm.remote.url")) }}
-{{- fail "tieredStorage.existingSecret needs tieredStorage.url" }}
+{{- range list "existingSecret" "backupKeySecret" }}
+{{- if and (get $.Values.tieredStorage .) (not (get $settings "klamm.remote.url")) }}
+{{- fail (printf "tieredStorage.%s needs tieredStorage.url" .) }}
+{{- end }}
 {{- end }}
 {{- if and .Values.mirror.enabled (not (get .Values.mirror.config "bootstrap.servers")) }}
 {{- fail "mirror.config needs bootstrap.servers, the brokers of the source" }}
