@@ -77,6 +77,7 @@ fn print_changes(out: &mut impl Write, plan: &RestorePlan) -> io::Result<()> {
     changes
         .retain(|topic, change| *change != TopicChange::default() && !STATE_TOPICS.contains(&topic.as_str()));
     let created = listed(changes.iter().filter(|(_, change)| change.is_created).map(|(topic, _)| topic));
+    let undeleted = listed(changes.iter().filter(|(_, change)| change.is_undeleted).map(|(topic, _)| topic));
     changes.retain(|_, change| change.regained + change.erased + change.lost > 0);
     writeln!(out, "\ncompared with the newest backup:")?;
     if !changes.is_empty() {
@@ -91,6 +92,13 @@ fn print_changes(out: &mut impl Write, plan: &RestorePlan) -> io::Result<()> {
     }
     if !created.is_empty() {
         writeln!(out, "- these topics were created later, and are lost: {created}")?;
+    }
+    if !undeleted.is_empty() {
+        writeln!(
+            out,
+            "- these topics were undeleted later; they are back in the trash if the store has their records, and \
+             otherwise lost: {undeleted}"
+        )?;
     }
     Ok(())
 }

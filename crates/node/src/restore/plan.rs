@@ -65,6 +65,8 @@ pub struct TopicChange {
     pub lost: u64,
     /// Whether a topic of this name was created since, which the restored cluster lacks.
     pub is_created: bool,
+    /// Whether a topic of this name was in the trash, and has been undeleted since.
+    pub is_undeleted: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -156,7 +158,10 @@ impl RestorePlan {
             change.lost += later.map_or(0, |later| pointer.end.distance_to(later.end.max(pointer.end)));
         }
         for topic in newest.topics.topics().filter(|topic| self.image.topics.topic(topic.id).is_none()) {
-            changes.entry(topic.name.clone()).or_default().is_created = true;
+            match self.image.live_or_trashed_topic(topic.id) {
+                Some(trashed) => changes.entry(trashed.name.clone()).or_default().is_undeleted = true,
+                None => changes.entry(topic.name.clone()).or_default().is_created = true,
+            }
         }
         Some(changes)
     }
@@ -243,10 +248,39 @@ pub(super) fn with_records(
 
 #[cfg(test)]
 mod tests {
+    use klamm_tier::backup::{BackupName, Owner};
     use klamm_tier::{Call, Fault, MemoryStore, TierLimits};
+    use klamm_types::{Offset, QuorumId};
 
+    use super::super::choice::DatedBackup;
     use super::erased::tests::{KEY, upload};
     use super::*;
+
+    #[tokio::test]
+    async fn a_topic_that_was_in_the_trash_is_not_one_that_was_created_later() {
+        let name = |text: &str| TopicName::new(text).unwrap();
+        let created = |id, text| MetadataRecord::TopicCreated { id: TopicId([id; 16]), name: name(text) };
+        let trashed = MetadataRecord::TopicTrashed { id: TopicId([1; 16]), sequence: 1, deleted_at: None };
+        let image = with_records(MetadataImage::empty(), vec![created(1, "orders"), trashed]).unwrap();
+        let undeleted = MetadataRecord::TopicUndeleted { id: TopicId([1; 16]), name: name("orders-old") };
+        let newest = with_records(image.clone(), vec![undeleted, created(2, "later")]).unwrap();
+        let owner = Owner::after(None, QuorumId([1; 16]));
+        let backup = BackupName { owner, offset: Offset(1), position: None, made_at: None };
+        let chosen = DatedBackup { name: backup, made_at: None };
+        let backups = Backups {
+            choice: Choice { chosen, history: vec![chosen], others: Vec::new() },
+            made_at: Timestamp(1),
+            file: ImageFile { cluster_id: String::new(), image },
+            newest: Some(newest),
+        };
+        let remote = Remote::new(MemoryStore::new().store(), &TierLimits::default());
+        let plan = RestorePlan::new(backups, &BTreeSet::new(), &remote).await.unwrap();
+        let expected = [
+            (name("later"), TopicChange { is_created: true, ..TopicChange::default() }),
+            (name("orders"), TopicChange { is_undeleted: true, ..TopicChange::default() }),
+        ];
+        assert_eq!(plan.changes(), Some(expected.into()));
+    }
 
     #[tokio::test]
     async fn a_failed_call_does_not_end_the_plan_and_a_missing_object_is_damage() {
