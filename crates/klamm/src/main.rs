@@ -144,6 +144,7 @@ fn server(args: ServerArgs) -> ExitCode {
 fn check(sources: &Sources, is_read_only: bool) -> Result<(), NodeError> {
     let mut checked = CheckedSettings::read(sources)?;
     let warnings = checked.check_security()?;
+    checked.check_directories()?;
     checked.notices().iter().chain(&warnings).for_each(|notice| complain(notice));
     if let Some(store) = checked.check_store(is_read_only)? {
         let outcome = if is_read_only { "can be listed" } else { "works" };

@@ -10,6 +10,7 @@ pub(crate) mod storage_tool;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use klamm_config::keys;
 use klamm_log::checkpoint::MetaProperties;
 use klamm_log::fs::LogFs;
 use klamm_log::{LogError, METADATA_DIR, make_log_dir};
@@ -51,6 +52,7 @@ pub fn random_cluster_id() -> String {
 /// [`StorageError`]. An unreadable directory of a broker is not an error as long as another one works: the
 /// broker reports it as failed.
 pub fn format_directories(fs: &dyn LogFs, config: &NodeConfig) -> Result<StoredIdentity, StorageError> {
+    check_default_dir(fs, config)?;
     let metadata_dir = config.metadata_dir.as_path();
     let mut known = Vec::new();
     let mut failed = Vec::new();
@@ -92,6 +94,21 @@ pub fn format_directories(fs: &dyn LogFs, config: &NodeConfig) -> Result<StoredI
         }
     }
     Ok(identity)
+}
+
+/// Fails if a new node would store its data in the default of `log.dirs`, which the system may empty. A node
+/// that already has its data there keeps using it.
+pub(crate) fn check_default_dir(fs: &dyn LogFs, config: &NodeConfig) -> Result<(), StorageError> {
+    let settings = &config.settings;
+    let has_log_dirs = settings.given(keys::LOG_DIRS).or(settings.given(keys::LOG_DIR)).is_some();
+    let has_only_metadata = !config.roles.broker && settings.given(keys::METADATA_LOG_DIR).is_some();
+    if has_log_dirs || has_only_metadata {
+        return Ok(());
+    }
+    match config.log_dirs.iter().find(|dir| matches!(MetaProperties::read(fs, dir), Ok(None))) {
+        Some(dir) => Err(StorageError::NoLogDirs { default: dir.clone() }),
+        None => Ok(()),
+    }
 }
 
 /// Removes `meta.properties` from directories that were new at this start, if no controller has ever accepted

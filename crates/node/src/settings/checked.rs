@@ -21,7 +21,7 @@ use crate::settings::node_config::{InitialControllers, NodeConfig};
 use crate::settings::origin::Origin;
 use crate::settings::sources::{LoadedSettings, Sources};
 use crate::settings::{tier, unread};
-use crate::storage::was_open_by_default;
+use crate::storage::{check_default_dir, was_open_by_default};
 
 /// Valid settings, as far as this can be checked without access to disks and sockets.
 #[derive(Clone, Debug)]
@@ -67,6 +67,11 @@ impl CheckedSettings {
         let renewal = Renewal::from_disk(&self.config, self.stored_image(), links)?;
         renewal.start()?;
         Ok(renewal.expiry_warnings())
+    }
+
+    /// Fails if this is a new node without `log.dirs`. Reads files, but creates none.
+    pub fn check_directories(&self) -> Result<(), NodeError> {
+        Ok(check_default_dir(&RealFs, &self.config)?)
     }
 
     /// The newest metadata that the broker has stored, which is empty before its first start.

@@ -12,6 +12,9 @@ pub enum StorageError {
     /// A directory cannot be made or read.
     #[error("{}", unusable(path, source))]
     Unusable { path: PathBuf, source: LogError },
+    /// A new node has not been given a directory.
+    #[error("log.dirs is not set; give this node a directory on a durable disk, as in log.dirs=/var/lib/klamm. The default, {default}, has no data of this node, and is not used for new data because the system may empty it", default = default.display())]
+    NoLogDirs { default: PathBuf },
     /// A directory belongs to another node.
     #[error("{path} belongs to node {theirs}, and this is node {ours}; give node {ours} another directory (log.dirs)", path = path.display())]
     OfAnotherNode {

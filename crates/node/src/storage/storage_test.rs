@@ -6,13 +6,16 @@ use super::*;
 use crate::settings::sources::Sources;
 
 fn config(voters: &str, more: &[&str]) -> NodeConfig {
+    config_without_dirs(voters, &[&["log.dirs=/a,/b"], more].concat())
+}
+
+fn config_without_dirs(voters: &str, more: &[&str]) -> NodeConfig {
     let settings = [
         "node.id=1",
         "process.roles=broker,controller",
         "controller.listener.names=CONTROLLER",
         "listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093",
         voters,
-        "log.dirs=/a,/b",
     ];
     let overrides = settings.iter().chain(more).map(|text| (*text).to_owned()).collect();
     NodeConfig::new(&Sources { overrides, ..Sources::default() }.load().unwrap()).unwrap()
@@ -86,4 +89,23 @@ fn ids_can_stand_on_a_command_line() {
         let id = random_cluster_id();
         assert!(id.len() == 22 && !id.starts_with('-'), "{id}");
     }
+}
+
+#[test]
+fn only_a_node_that_has_its_data_there_uses_the_default_directory() {
+    let default = Path::new("/tmp/klamm-logs");
+    let controller = ["process.roles=controller", "listeners=CONTROLLER://127.0.0.1:9093"];
+    for more in [&[][..], &["metadata.log.dir=/m"], &controller] {
+        let fs = MemoryFs::new();
+        let config = config_without_dirs(ALONE, more);
+        let refusal = format_directories(&fs, &config).unwrap_err();
+        assert!(matches!(refusal, StorageError::NoLogDirs { .. }), "{more:?}: {refusal}");
+        assert!(fs.stat(default).unwrap().is_none());
+
+        let explicit = config_without_dirs(ALONE, &[more, &["log.dir=/tmp/klamm-logs"]].concat());
+        let first = format_directories(&fs, &explicit).unwrap();
+        assert_eq!(format_directories(&fs, &config).unwrap().cluster_id, first.cluster_id);
+    }
+    let with_metadata_dir = config_without_dirs(ALONE, &[&controller[..], &["metadata.log.dir=/m"]].concat());
+    format_directories(&MemoryFs::new(), &with_metadata_dir).unwrap();
 }

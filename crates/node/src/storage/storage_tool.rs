@@ -12,7 +12,7 @@ use crate::settings::node_config::InitialControllers;
 use crate::settings::sources::Sources;
 use crate::storage::data_owner::AsDataOwner;
 use crate::storage::error::StorageError;
-use crate::storage::{directories, format_directories, keep_to_owner};
+use crate::storage::{check_default_dir, directories, format_directories, keep_to_owner};
 
 /// The content of the directories of a stopped node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,6 +59,7 @@ pub fn format_storage(
     initial_controllers: Option<&InitialControllers>,
 ) -> Result<Vec<PathBuf>, NodeError> {
     let config = CheckedSettings::read(sources)?.config;
+    check_default_dir(&RealFs, &config)?;
     let _owner = AsDataOwner::enter(&config)?;
     // This comes first: a directory with meta.properties is not formatted again after an interruption.
     if let Some(initial_controllers) = initial_controllers {
