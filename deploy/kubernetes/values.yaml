@@ -1,5 +1,6 @@
-# The values from which the chart generates klamm.yaml. With them it also takes over a cluster that klamm.yaml has
-# started; docs/operate/kubernetes.md says how.
+# With these values, the chart takes over a cluster that was started from the plain manifest klamm.yaml, and keeps its
+# volumes. They also keep it open to every pod, so turn on tls and auth next, as docs/operate/kubernetes.md describes.
+# Do not use them for a new cluster.
 legacySelectors: true
 clusterId: klamm
 listenerName: PLAINTEXT

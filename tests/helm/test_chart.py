@@ -15,9 +15,7 @@ import yaml  # type: ignore[import-untyped, unused-ignore]
 from chart import CHART, ROOT, Object, Outcome, Pod, helm, parse, read, template
 
 EVERYTHING: Object = yaml.safe_load(read(Path(__file__).with_name("everything.yaml")))
-MANIFEST = ROOT / "deploy/kubernetes/klamm.yaml"
-# The manifest is written by hand up to this line.
-MARKER = "# The rest is generated from the chart, with values.yaml of this directory; a test compares.\n"
+TAKEOVER: Object = yaml.safe_load(read(ROOT / "deploy/kubernetes/values.yaml"))
 PASSWORD = 'a"b\\c,d] $(e) & f'
 PROGRAM = shlex.quote(os.environ["KLAMM_BIN"])
 CHECK = f'exec {PROGRAM} "$@" --check'
@@ -73,15 +71,10 @@ class Files(unittest.TestCase):
         self.assertEqual(objects["PrometheusRule/klamm"]["spec"], yaml.safe_load(names))
         self.assertEqual(objects["ServiceMonitor/klamm"]["spec"]["endpoints"][0]["relabelings"][2]["replacement"], "klamm")
 
-    def test_the_manifest_is_generated_from_the_chart(self) -> None:
-        text = template(yaml.safe_load(read(MANIFEST.with_name("values.yaml"))), "--no-hooks")
-        of_helm = r"# Source|  namespace| +(app.kubernetes.io/managed-by|helm.sh/chart)|  annotations:\n +checksum/pod"
-        text = re.sub(rf"^(({of_helm}): .*)?\n", "", text, flags=re.MULTILINE)
-        wanted = read(MANIFEST).split(MARKER)[0] + MARKER + text
-        if read(MANIFEST) != wanted:
-            copy = Path(tempfile.gettempdir(), "klamm-manifest.yaml")
-            copy.write_text(wanted)
-            self.fail(f"the manifest is out of date; run: cp {copy} {MANIFEST.relative_to(ROOT)}")
+    def test_the_chart_is_the_only_source_of_workloads(self) -> None:
+        for file in ROOT.glob("deploy/**/*.y*ml"):
+            if not file.is_relative_to(CHART):
+                self.assertNotIn("kind: StatefulSet", read(file), f"{file} is not secured by the chart")
 
     def test_the_values_in_the_manual_are_valid(self) -> None:
         page = read(ROOT / "docs/operate/kubernetes.md")
@@ -112,8 +105,8 @@ class Templates(unittest.TestCase):
             "selector": {"matchLabels": {"app.kubernetes.io/name": "klamm"}},
             "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
         }
-        for objects in [parse(read(MANIFEST)), parse(template({"legacySelectors": True}))]:
-            spec = objects["StatefulSet/klamm"]["spec"]
+        for values in [TAKEOVER, {"legacySelectors": True}]:
+            spec = parse(template(values))["StatefulSet/klamm"]["spec"]
             self.assertEqual({key: spec[key] for key in spec if key not in ["replicas", "template"]}, fixed)
 
     def test_only_nodes_match_the_selector_and_only_they_and_the_check_get_the_private_key(self) -> None:
@@ -224,7 +217,7 @@ class Platforms(unittest.TestCase):
         self.assertNotIn("ServiceAccount/klamm", objects)
         self.assertEqual(objects["RoleBinding/klamm"]["subjects"][0]["name"], "ours")
         self.assertEqual(objects["StatefulSet/klamm"]["spec"]["template"]["spec"]["serviceAccountName"], "ours")
-        values = {**yaml.safe_load(read(MANIFEST.with_name("values.yaml"))), "rbac": {"create": False}}
+        values = {**TAKEOVER, "rbac": {"create": False}}
         self.assertNotRegex(template(values), "kind: (Role|ServiceAccount)|serviceAccountName|preStop:")
 
     def test_the_network_policy_admits_own_clients_and_only_nodes_to_the_controllers(self) -> None:
@@ -248,9 +241,14 @@ class Nodes(unittest.TestCase):
         self.assertEqual("controller" in outcome.variables["KAFKA_PROCESS_ROLES"], number < 3)
         return outcome
 
-    def test_the_nodes_of_the_manifest_and_a_single_node_can_start(self) -> None:
-        for number in [2, 3]:
-            self.start(parse(read(MANIFEST)), number)
+    def test_the_nodes_of_the_manifest_can_be_taken_over_and_then_secured(self) -> None:
+        secured = {name: value for name, value in TAKEOVER.items() if name not in ["tls", "auth"]}
+        for values, number, protocol in [(TAKEOVER, 2, "PLAINTEXT"), (TAKEOVER, 3, "PLAINTEXT"), (secured, 0, "SASL_SSL")]:
+            variables = self.start(parse(template(values)), number).variables
+            self.assertEqual(variables["CLUSTER_ID"], "klamm")
+            self.assertIn(f"PLAINTEXT:{protocol}", variables["KAFKA_LISTENER_SECURITY_PROTOCOL_MAP"].split(","))
+
+    def test_a_single_node_can_start(self) -> None:
         self.assertEqual(self.start(release(1), 0).variables["CLUSTER_ID"], "shop_klamm")
 
     def test_the_nodes_read_the_backup_key(self) -> None:

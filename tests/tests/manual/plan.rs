@@ -32,7 +32,7 @@ pub(crate) const RUN_ELSEWHERE: &[&str] = &[
 /// A block with a line that starts like this is only parsed.
 const NOT_RUN: &[&str] = &[
     // They need a container engine, Kubernetes or root. `cargo xtask deploy-test` checks the image, the compose files,
-    // the manifest and the package.
+    // the chart and the package.
     "docker ",
     "git ls-files | tar",
     "helm ",

@@ -26,15 +26,27 @@ pub(crate) fn rust(workspace: &Workspace, name: &str, version: &str) -> anyhow::
     let directory = cache(workspace).join(name);
     let root = directory.join("root");
     fill_once(&directory, version, |_| {
-        if let Some(micromamba) = command::on_path("micromamba") {
-            let mut create = Command::new(micromamba);
-            create.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]);
-            return command::run(create.arg("--prefix").arg(&root).arg(format!("{name}=={version}")));
+        if command::on_path("micromamba").is_some() {
+            return install_from_conda_forge(&root, name, version);
         }
         let mut install = command::cargo(&workspace.root);
         command::run(install.args(["install", "--locked", name, "--version", version, "--root"]).arg(&root))
     })?;
     Ok(root.join("bin").join(name))
+}
+
+pub(crate) fn helm(workspace: &Workspace) -> anyhow::Result<PathBuf> {
+    const VERSION: &str = "4.2.0";
+    let directory = cache(workspace).join("helm");
+    let root = directory.join("root");
+    fill_once(&directory, VERSION, |_| install_from_conda_forge(&root, "kubernetes-helm", VERSION))?;
+    Ok(root.join("bin/helm"))
+}
+
+fn install_from_conda_forge(root: &Path, name: &str, version: &str) -> anyhow::Result<()> {
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]);
+    command::run(create.arg("--prefix").arg(root).arg(format!("{name}=={version}")))
 }
 
 pub(crate) fn nextest(workspace: &Workspace) -> anyhow::Result<PathBuf> {

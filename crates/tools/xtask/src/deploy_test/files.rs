@@ -12,22 +12,25 @@ use crate::workspace::Workspace;
 /// It carries the schemas of all versions of Kubernetes that it knows, and brings a reader of YAML.
 const KUBERNETES_VALIDATE: &str = "kubernetes-validate==1.37.0";
 
-const MANIFEST: &str = "deploy/kubernetes/klamm.yaml";
+const CHART: &str = "deploy/helm/klamm";
 const COMPOSE: &str = "deploy/docker-compose.yml";
-/// The oldest version of Kubernetes that the manifest is for, and a new one.
+/// The oldest version of Kubernetes that the chart is for, and a new one.
 const KUBERNETES: [&str; 2] = ["1.25", "1.37"];
 
 pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()> {
     let root = &workspace.root;
     let python = foreign_tools::python(workspace, &[KUBERNETES_VALIDATE])?;
+    let checker = workspace.target.join("tools/deploy-check");
+    write_checker(&checker, program)?;
+    let mut template = Command::new(foreign_tools::helm(workspace)?);
+    let manifest = checker.join("chart.yaml");
+    fs::write(&manifest, command::stdout_of(template.args(["template", "klamm", CHART]).current_dir(root))?)?;
     for version in KUBERNETES {
         let mut validate = Command::new(python.join("kubernetes-validate"));
-        validate.args(["--strict", "--kubernetes-version", version, MANIFEST]);
+        validate.args(["--strict", "--kubernetes-version", version]).arg(&manifest);
         command::run(validate.current_dir(root))?;
     }
 
-    let checker = workspace.target.join("tools/deploy-check");
-    write_checker(&checker, program)?;
     let mut settings = Command::new(python.join("python"));
     settings.arg("crates/tools/xtask/src/deploy_test/settings.py").arg(&checker).arg(COMPOSE);
     command::run(settings.current_dir(root))?;
