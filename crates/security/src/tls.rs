@@ -14,7 +14,9 @@ mod store;
 mod trust;
 mod wording;
 
-pub use config::{client_config, own_certificate, server_config, subject_of, trusted_certificates};
+pub use config::{
+    client_config, own_certificate, own_chain, server_config, subject_of, trusted_certificates,
+};
 pub use content::StoreError;
 pub use crypto::provider;
 pub use https::HttpsTrust;

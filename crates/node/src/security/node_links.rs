@@ -183,9 +183,9 @@ impl NodeLinks {
         self.stores.values().for_each(Stores::keep_fresh);
     }
 
-    /// The certificates of the links, with the names of their listeners.
-    pub(crate) fn certificates(&self) -> Vec<(String, rustls::pki_types::CertificateDer<'static>)> {
-        self.stores.iter().map(|(listener, stores)| (listener.clone(), stores.certificate())).collect()
+    /// The certificate chains of the links, with the names of their listeners.
+    pub(crate) fn certificates(&self) -> Vec<(String, Vec<rustls::pki_types::CertificateDer<'static>>)> {
+        self.stores.iter().map(|(listener, stores)| (listener.clone(), stores.chain())).collect()
     }
 
     /// The stores of a listener, if links use them.

@@ -103,6 +103,11 @@ pub fn own_certificate(settings: &TlsSettings) -> Result<CertificateDer<'static>
     own.ok_or(TlsError::KeyStore(StoreError::Malformed("certificate")))
 }
 
+/// The certificate in the key store, followed by those of its issuers that the store has.
+pub fn own_chain(settings: &TlsSettings) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    Ok(read_key(settings, Usage::Server)?.own_chain())
+}
+
 /// The subject of a certificate as Java prints it; `None` if the certificate is malformed.
 pub fn subject_of(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;

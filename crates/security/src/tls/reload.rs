@@ -69,9 +69,9 @@ impl ServerTls {
         self.current.read().config.clone()
     }
 
-    /// The certificate that new connections get.
-    pub fn certificate(&self) -> Option<CertificateDer<'static>> {
-        self.current.read().chain.first().cloned()
+    /// The certificate that new connections get, followed by its issuers.
+    pub fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.current.read().chain.clone()
     }
 
     /// The subject alternative names of the certificate, or its common name if it has none.
@@ -134,7 +134,7 @@ impl Loaded {
         let (subject, hosts, flaw) = own
             .map(|(_, own)| (distinguished_name(own.subject()), hosts(&own), flaw_of(&own)))
             .ok_or(TlsError::KeyStore(StoreError::Malformed("certificate")))?;
-        let chain = material.chain.clone();
+        let chain = material.own_chain();
         let config = server_config_with(material, settings, &[Usage::Client])?;
         Ok(Self { config, subject, hosts, chain, flaw })
     }

@@ -24,6 +24,13 @@ pub struct KeyMaterial {
     pub chain: Vec<CertificateDer<'static>>,
 }
 
+impl KeyMaterial {
+    /// The key's certificate, followed by its issuers. `chain` may also have unrelated certificates.
+    pub(super) fn own_chain(&self) -> Vec<CertificateDer<'static>> {
+        self.chain.first().map(|own| identity::chain_of(own.clone(), &self.chain)).unwrap_or_default()
+    }
+}
+
 /// What a store is read for. One file may be both a key store and a trust store.
 #[derive(Clone, Copy)]
 enum Purpose<'a> {

@@ -32,23 +32,22 @@ pub(super) fn write_throttling(
     Ok(clients.len().saturating_sub(CLIENTS_MAX))
 }
 
-/// `certificates` come with the names of their listeners.
+/// `chains` come with the names of their listeners.
 pub(super) fn write_certificates(
-    certificates: &[(String, CertificateDer<'static>)],
+    chains: &[(String, Vec<CertificateDer<'static>>)],
     samples: &mut Samples<'_, '_>,
 ) -> fmt::Result {
-    let rows = || {
-        certificates.iter().map(|(listener, certificate)| ([("listener", listener.as_str())], certificate))
-    };
-    let times = rows().filter_map(|(labels, certificate)| Some((labels, expiry_time(certificate)?)));
-    let help = "When the certificate of a listener expires, in seconds since 1970";
+    let rows = || chains.iter().map(|(listener, chain)| ([("listener", listener.as_str())], chain));
+    let times =
+        rows().filter_map(|(labels, chain)| Some((labels, chain.iter().filter_map(expiry_time).min()?)));
+    let help = "The earliest expiry in a listener's certificate chain, in seconds since 1970";
     samples.gauges("certificate_expiry_timestamp_seconds", help, times)?;
     let now = UnixTime::now();
-    let flags =
-        rows().map(|(labels, certificate)| (labels, u64::from(expiry_warning(certificate, now).is_some())));
+    let is_expiring = |certificate| expiry_warning(certificate, now).is_some();
+    let flags = rows().map(|(labels, chain)| (labels, u64::from(chain.iter().any(is_expiring))));
     samples.gauges(
         "certificate_expiring",
-        "1 if the certificate of a listener expires soon, or has expired",
+        "1 if a certificate in a listener's chain expires soon, or has expired",
         flags,
     )
 }

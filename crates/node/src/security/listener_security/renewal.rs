@@ -120,27 +120,18 @@ impl Renewal {
     /// cluster is healthy.
     pub(crate) fn expiry_alarms(&self) -> Vec<Alarm> {
         let now = UnixTime::now();
-        let alarm = |(listener, certificate): (String, CertificateDer<'_>)| {
-            let code = match expiry_error(&certificate, now) {
-                Some(_) => AlarmCode::CertificateExpired,
-                None => AlarmCode::CertificateExpiring,
-            };
-            Some(Alarm::new(code, format!("listener {listener}: {}", expiry_warning(&certificate, now)?)))
-        };
-        self.certificates().into_iter().filter_map(alarm).collect()
+        let certificates = self.certificates();
+        certificates.iter().filter_map(|(listener, chain)| expiry_alarm(listener, chain, now)).collect()
     }
 
-    /// Each listener's certificate. If clients and nodes get different ones, it is the one that expires first.
-    pub(crate) fn certificates(&self) -> Vec<(String, CertificateDer<'static>)> {
-        let certificate = |listener: &String| {
-            let for_clients = self.servers.get(listener).and_then(|server| server.certificate());
-            let for_nodes = self.links.stores(listener).map(|stores| stores.certificate());
-            Some((
-                listener.clone(),
-                for_clients.into_iter().chain(for_nodes).min_by_key(|own| expiry_time(own))?,
-            ))
+    /// The certificates that each listener shows to clients and to nodes, and those of their issuers.
+    pub(crate) fn certificates(&self) -> Vec<(String, Vec<CertificateDer<'static>>)> {
+        let certificates = |listener: &String| {
+            let for_clients = self.servers.get(listener).map(|server| server.chain());
+            let for_nodes = self.links.stores(listener).map(|stores| stores.chain());
+            (listener.clone(), for_clients.into_iter().chain(for_nodes).flatten().collect())
         };
-        self.listeners().filter_map(certificate).collect()
+        self.listeners().map(certificates).collect()
     }
 
     /// The listeners that have stores.
@@ -182,6 +173,18 @@ impl Renewal {
     }
 }
 
+/// Names the first to expire of the certificates whose notice has begun. The notice for a CA may begin while a
+/// short-lived certificate that expires before it needs none.
+fn expiry_alarm(listener: &str, certificates: &[CertificateDer<'_>], now: UnixTime) -> Option<Alarm> {
+    let expiring = certificates.iter().filter_map(|one| Some((one, expiry_warning(one, now)?)));
+    let (first, warning) = expiring.min_by_key(|(one, _)| expiry_time(one))?;
+    let code = match expiry_error(first, now) {
+        Some(_) => AlarmCode::CertificateExpired,
+        None => AlarmCode::CertificateExpiring,
+    };
+    Some(Alarm::new(code, format!("listener {listener}: {warning}")))
+}
+
 fn is_of_trust(setting: &str) -> bool {
     setting.starts_with("ssl.truststore.")
 }
@@ -209,5 +212,61 @@ impl KeyStores for Renewal {
         }
         let checked = self.check_stores(listener, dynamic);
         checked.map_err(|error| format!("listener {listener} keeps its certificates: {error}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use klamm_security::Secret;
+    use klamm_security::tls::{ClientAuth, Store};
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    /// A certificate that is valid from January 1 of `since_year` to this day of January 2030.
+    fn params(name: &str, since_year: i32, last_day: u8) -> CertificateParams {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_before = date_time_ymd(since_year, 1, 1);
+        params.not_after = date_time_ymd(2030, 1, last_day);
+        params
+    }
+
+    #[test]
+    fn the_expiry_of_an_issuer_is_announced_and_that_of_an_unrelated_certificate_is_not() {
+        let new_key = || KeyPair::generate().unwrap();
+        let mut of_ca = params("intermediate", 2025, 21);
+        of_ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let root = CertifiedIssuer::self_signed(params("root", 2020, 31), new_key()).unwrap();
+        let ca = CertifiedIssuer::signed_by(of_ca, new_key(), &root).unwrap();
+        let unrelated = params("unrelated", 2025, 2).self_signed(&new_key()).unwrap();
+        let alarm = |leaf_day, today| {
+            let key = new_key();
+            let leaf = params("node", 2030, leaf_day).signed_by(&key, &ca).unwrap();
+            let certificates = leaf.pem() + &unrelated.pem() + &ca.pem();
+            let settings = TlsSettings {
+                key_store: Store::Inline { key: Some(Secret::new(key.serialize_pem())), certificates },
+                key_password: None,
+                trust_store: None,
+                client_auth: ClientAuth::None,
+                versions: vec!["TLSv1.3".to_owned()],
+                allow_subject_changes: false,
+                allow_host_changes: false,
+            };
+            let chain = ServerTls::load(&settings).unwrap().chain();
+            let seconds = date_time_ymd(2030, 1, today).unix_timestamp().unsigned_abs();
+            expiry_alarm("SSL", &chain, UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
+        };
+        assert!(alarm(30, 5).is_none());
+        for (leaf_day, today, code) in [
+            (30, 10, AlarmCode::CertificateExpiring),
+            (15, 10, AlarmCode::CertificateExpiring),
+            (30, 22, AlarmCode::CertificateExpired),
+        ] {
+            let alarm = alarm(leaf_day, today).unwrap();
+            assert!(alarm.code == code && alarm.message.contains("CN=intermediate"), "{alarm:?}");
+        }
     }
 }

@@ -9,7 +9,7 @@ use klamm_rpc::{LinkCredentials, LinkKind, LinkTls};
 use klamm_security::sasl::SaslMechanism;
 use klamm_security::tls::{
     LinkPassword, NameRules, NodeTls, StoreWatch, TlsSettings, Usage, describe, named_node, own_certificate,
-    subject_of,
+    own_chain, subject_of,
 };
 use klamm_security::{Principal, Secret};
 use klamm_types::BrokerId;
@@ -100,7 +100,7 @@ pub(crate) struct Stores {
     settings: Mutex<TlsSettings>,
     watch: StoreWatch,
     current: RwLock<NodeTls>,
-    certificate: RwLock<CertificateDer<'static>>,
+    chain: RwLock<Vec<CertificateDer<'static>>>,
     own_subject: String,
     names: NameRules,
     /// `None` without an authorizer: then a client with a certificate may do everything anyway.
@@ -124,7 +124,7 @@ impl Stores {
             own_subject: subject_of(&own).ok_or("its certificate is malformed")?,
             names: listener.name_rules().map_err(|error| error.to_string())?,
             super_users: authorizer(&config.settings)?.map(|authorizer| authorizer.super_users),
-            certificate: RwLock::new(own),
+            chain: RwLock::new(own_chain(&settings).map_err(|error| error.to_string())?),
             settings: Mutex::new(settings),
             demands,
             watch,
@@ -136,9 +136,9 @@ impl Stores {
         keep_fresh(self, Self::refresh);
     }
 
-    /// The certificate that new links get.
-    pub(crate) fn certificate(&self) -> CertificateDer<'static> {
-        self.certificate.read().clone()
+    /// The certificate that new links get, followed by its issuers.
+    pub(crate) fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.chain.read().clone()
     }
 
     /// Whether links could use these stores. Blocks.
@@ -163,9 +163,9 @@ impl Stores {
         let settings = self.settings.lock();
         if self.watch.has_changed(&settings) {
             let tls = self.demands.load(&settings)?;
-            let own = own_certificate(&settings).map_err(|error| error.to_string())?;
+            let chain = own_chain(&settings).map_err(|error| error.to_string())?;
             *self.current.write() = tls;
-            *self.certificate.write() = own;
+            *self.chain.write() = chain;
         }
         Ok(())
     }
