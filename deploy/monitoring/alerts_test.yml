@@ -1,5 +1,5 @@
 # promtool test rules alerts_test.yml
-rule_files: [alerts.yml]
+rule_files: [alerts.yml, kafka-names.yml]
 evaluation_interval: 15s
 tests:
   - name: a node that ends
@@ -218,3 +218,34 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, topic: orders}
             exp_annotations: {runbook: "docs/operate/monitoring.md#klammmirrorlagging", summary: "The mirror orders is 90 seconds behind its source"}
+  - name: Kafka's names show an unclean election that follows the death of the active controller
+    interval: 15s
+    input_series:
+      - {series: 'klamm_controller_active{instance="one"}', values: "1x4 stale"}
+      - {series: 'klamm_controller_active{instance="two"}', values: "0x4 1x8"}
+      - {series: 'klamm_controller_unclean_leader_elections_total{instance="one"}', values: "0x4 stale"}
+      - {series: 'klamm_controller_unclean_leader_elections_total{instance="two"}', values: "0x4 1x8"}
+      - {series: 'klamm_controller_eligible_leader_elections_total{instance="two"}', values: "0x4 1x8"}
+    promql_expr_test:
+      - expr: sum(increase(kafka_controller_controllerstats_uncleanleaderelections_total[5m])) > bool 0
+        eval_time: 3m
+        exp_samples: [{labels: "{}", value: 1}]
+      - expr: sum(increase(kafka_controller_controllerstats_electionfromeligibleleaderreplicas_total[5m])) > bool 0
+        eval_time: 3m
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: Kafka's names count a reassigned partition as under-replicated only if it lacks one of its old replicas
+    interval: 15s
+    input_series:
+      - {series: 'klamm_broker_partition_replicas{partition="0"}', values: "4x4"}
+      - {series: 'klamm_broker_partition_adding_replicas{partition="0"}', values: "1x4"}
+      - {series: 'klamm_broker_partition_in_sync_replicas{partition="0"}', values: "3x4"}
+      - {series: 'klamm_broker_partition_replicas{partition="1"}', values: "4x4"}
+      - {series: 'klamm_broker_partition_adding_replicas{partition="1"}', values: "1x4"}
+      - {series: 'klamm_broker_partition_in_sync_replicas{partition="1"}', values: "2x4"}
+    promql_expr_test:
+      - expr: sum by (partition) (kafka_cluster_partition_underreplicated)
+        eval_time: 1m
+        exp_samples: [{labels: '{partition="0"}', value: 0}, {labels: '{partition="1"}', value: 1}]
+      - expr: sum by (partition) (kafka_topic_partition_under_replicated_partition)
+        eval_time: 1m
+        exp_samples: [{labels: '{partition="0"}', value: 0}, {labels: '{partition="1"}', value: 1}]

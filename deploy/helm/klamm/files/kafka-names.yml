@@ -26,8 +26,9 @@ groups:
         expr: klamm_broker_partition_replicas
       - record: kafka_cluster_partition_insyncreplicascount
         expr: klamm_broker_partition_in_sync_replicas
+      # As in Kafka, a replica that a reassignment adds is not missing.
       - record: kafka_cluster_partition_underreplicated
-        expr: klamm_broker_partition_in_sync_replicas < bool klamm_broker_partition_replicas
+        expr: klamm_broker_partition_in_sync_replicas + klamm_broker_partition_adding_replicas < bool klamm_broker_partition_replicas
       - record: kafka_cluster_partition_underminisr
         expr: klamm_broker_partition_in_sync_replicas < bool klamm_broker_partition_min_in_sync_replicas
       - record: kafka_cluster_partition_atminisr
@@ -47,10 +48,11 @@ groups:
         expr: klamm_controller_active_brokers and klamm_controller_active == 1
       - record: kafka_controller_kafkacontroller_fencedbrokercount
         expr: klamm_controller_fenced_brokers and klamm_controller_active == 1
+      # Every controller reports these counters. A series that began with a failover would hide that failover's elections.
       - record: kafka_controller_controllerstats_uncleanleaderelections_total
-        expr: klamm_controller_unclean_leader_elections_total and klamm_controller_active == 1
+        expr: klamm_controller_unclean_leader_elections_total
       - record: kafka_controller_controllerstats_electionfromeligibleleaderreplicas_total
-        expr: klamm_controller_eligible_leader_elections_total and klamm_controller_active == 1
+        expr: klamm_controller_eligible_leader_elections_total
       - record: kafka_server_raftmetrics_current_leader
         expr: klamm_controller_quorum_leader
       - record: kafka_server_raftmetrics_current_epoch
@@ -129,7 +131,7 @@ groups:
       - record: kafka_topic_partition_in_sync_replica
         expr: klamm_broker_partition_in_sync_replicas
       - record: kafka_topic_partition_under_replicated_partition
-        expr: klamm_broker_partition_in_sync_replicas < bool klamm_broker_partition_replicas
+        expr: klamm_broker_partition_in_sync_replicas + klamm_broker_partition_adding_replicas < bool klamm_broker_partition_replicas
       - record: kafka_topic_partition_leader_is_preferred
         expr: klamm_broker_partition_preferred_leader
       - record: kafka_consumergroup_current_offset

@@ -166,6 +166,15 @@ fn write_led(broker: &Broker, led: &[PartitionHandle], samples: &mut Samples<'_,
         samples.gauges(name, help, rows().map(|(labels, replica)| (labels, value(replica))))?;
     }
     let image = broker.replicas().image();
+    let adding = rows().filter_map(|(labels, replica)| {
+        let known = image.topics.partition(replica.topic_id(), replica.partition().partition)?;
+        Some((labels, known.adding.len() as u64))
+    });
+    samples.gauges(
+        "broker_partition_adding_replicas",
+        "Replicas that a reassignment is adding, for up to 1000 partitions led here",
+        adding,
+    )?;
     let me = broker.replicas().node_id();
     let is_preferred = rows().filter_map(|(labels, replica)| {
         let known = image.topics.partition(replica.topic_id(), replica.partition().partition)?;
