@@ -16,6 +16,13 @@ use klamm_metadata::{
 };
 use klamm_registry::RegistryOptions;
 
+/// The dynamic settings that the controller reads only for the cluster as a whole.
+const ONLY_FOR_ALL_BROKERS: [&str; 3] = [
+    keys::KLAMM_PLANNER_ENABLE.name(),
+    keys::KLAMM_PLANNER_REBUILD_AFTER_MS.name(),
+    keys::KLAMM_PLANNER_SETTLE_MS.name(),
+];
+
 /// Checks changes of settings against the table of [`klamm_config`].
 #[derive(Clone, Debug)]
 pub struct TableSchema {
@@ -173,6 +180,11 @@ impl ConfigSchema for TableSchema {
         if resource.is_about_security() {
             return Ok(());
         }
+        if matches!(resource, ConfigResource::Broker(_)) && ONLY_FOR_ALL_BROKERS.contains(&key) {
+            let allowed =
+                "it has no value for a single broker; set it with `klamm config set brokers`".to_owned();
+            return Err(ConfigValueError::BadValue { key: key.to_owned(), value: value.to_owned(), allowed });
+        }
         let checked = match resource {
             ConfigResource::Topic(_) => check_topic(key, value),
             ConfigResource::Broker(_) => check_dynamic_server(key, value, false),
@@ -312,6 +324,18 @@ mod tests {
             Err(ConfigValueError::BadValue { .. })
         ));
         assert!(schema.is_list(&topic(), "cleanup.policy") && !schema.is_list(&topic(), "retention.ms"));
+    }
+
+    #[test]
+    fn of_the_planners_settings_only_the_rate_can_be_set_for_one_broker() {
+        let schema = TableSchema::new(Arc::default());
+        let broker = ConfigResource::Broker(klamm_types::BrokerId(1));
+        for setting in Table::Server.settings().iter().filter(|one| one.name.starts_with("klamm.planner.")) {
+            let value = setting.default.unwrap();
+            assert_eq!(schema.validate(&ConfigResource::BrokerDefault, setting.name, value), Ok(()));
+            let is_rate = setting.name == keys::KLAMM_PLANNER_MOVE_BYTES_PER_SECOND.name();
+            assert_eq!(schema.validate(&broker, setting.name, value).is_ok(), is_rate, "{}", setting.name);
+        }
     }
 
     #[test]
