@@ -110,7 +110,7 @@ class Recording(unittest.TestCase):
             self.assertRaises(ValueError, steps, line)
 
     def test_the_scenario_loads_and_exceptions_name_transcripts(self) -> None:
-        self.assertIn("setup", recorder.load(HERE / "scenario", "99.0.0", HERE.parents[1]))
+        self.assertIn("setup", recorder.load(HERE / "scenario", HERE.parents[1]))
         for name in parse((HERE / "exceptions.txt").read_text()):
             self.assertTrue((HERE / name).is_file(), name)
 

@@ -27,7 +27,6 @@ pub fn source_spec(spec: ClusterSpec) -> ClusterSpec {
 /// A file for `--mirror-config`, and the cluster that gets the copies.
 #[derive(Debug)]
 pub struct Mirror {
-    program: Option<PathBuf>,
     target: String,
     home: TempDir,
 }
@@ -48,19 +47,12 @@ impl Mirror {
         };
         let home =
             TempDir::with_prefix("klamm-mirror-").unwrap_or_else(|error| panic!("make a directory: {error}"));
-        let mirror = Self { program: None, target: list(target), home };
+        let mirror = Self { target: list(target), home };
         let mut lines = vec![format!("bootstrap.servers={}", list(source))];
         lines.extend(more.iter().map(|(name, value)| format!("{name}={value}")));
         fs::write(mirror.file(), lines.join("\n"))
             .unwrap_or_else(|error| panic!("write a mirror's file: {error}"));
         mirror
-    }
-
-    /// With another build than the one under test.
-    #[must_use]
-    pub fn with_program(mut self, program: PathBuf) -> Self {
-        self.program = Some(program);
-        self
     }
 
     pub fn file(&self) -> PathBuf {
@@ -69,7 +61,7 @@ impl Mirror {
 
     /// `klamm mirror` with these arguments, the file and the target.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let program = self.program.clone().map_or_else(binary, Ok).unwrap_or_else(|error| panic!("{error}"));
+        let program = binary().unwrap_or_else(|error| panic!("{error}"));
         let mut command = Command::new(program);
         command.arg("mirror").args(arguments).arg("--mirror-config").arg(self.file());
         command

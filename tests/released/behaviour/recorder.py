@@ -23,7 +23,7 @@ SETTLED = 3
 def record(build: Build, scenario: Path, out: Path, only: list[str], wait: float) -> list[str]:
     """Writes `out`, or a draft beside it if the recording is partial or has problems."""
     version = subprocess.check_output([build.klamm, "--version"], text=True).split()[1]
-    sessions = load(scenario, version, build.sources)
+    sessions = load(scenario, build.sources)
     problems = [] if only else coverage.unused(coverage.offered(build), sessions)
     recorded = {SETUP: sessions[SETUP]}
     for name, (steps, found) in run_sessions(build, sessions, only, partial(record_steps, wait=wait)).items():
@@ -35,21 +35,15 @@ def record(build: Build, scenario: Path, out: Path, only: list[str], wait: float
     return problems
 
 
-def load(scenario: Path, version: str, sources: Path) -> Sessions:
-    """The steps for this release, with the files that they take from its sources."""
+def load(scenario: Path, sources: Path) -> Sessions:
+    """The steps, with the files that they take from the release's sources."""
     sessions = parse("\n".join(file.read_text() for file in sorted(scenario.glob("*.txt"))))
     for steps in sessions.values():
-        steps[:] = [step for step in steps if applies(step, version)]
         for step in steps:
             if file := step.options.get("stdin"):
                 lines = (sources / file).read_text().splitlines()
                 step.stdin = [line for line in lines if line and not line.lstrip().startswith("#")]
-    return {name: steps for name, steps in sessions.items() if steps}
-
-
-def applies(step: Step, version: str) -> bool:
-    first, this = ([int(part) for part in text.split(".")] for text in (step.options.get("since", "0"), version))
-    return first <= this and version not in step.options.get("not", "").split(",")
+    return sessions
 
 
 def record_steps(steps: list[Step], wait: float) -> tuple[list[Step], list[str]]:

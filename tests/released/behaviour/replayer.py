@@ -8,7 +8,7 @@ from .compare import difference
 from .sandbox import Build, run_sessions
 from .steps import Sessions, Step, parse
 
-REASONS = ("# Wrong result: ", "# Security hole: ", "# 0.5.0 wins: ")
+REASONS = ("# Wrong result: ", "# Security hole: ", "# Users gain: ")
 
 
 def replay(build: Build, transcript: Path, exceptions: Path, only: list[str], wait: float) -> list[str]:

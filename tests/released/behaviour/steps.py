@@ -6,7 +6,7 @@ from typing import Any
 
 # The steps of this section run at the start of every session.
 SETUP = "setup"
-OPTIONS = {"exit", "rows", "vary", "since", "not", "stdin"}
+OPTIONS = {"exit", "rows", "vary", "stdin"}
 
 
 @dataclass

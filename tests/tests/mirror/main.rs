@@ -8,5 +8,4 @@ mod mistakes;
 mod redpanda;
 mod sites;
 mod switch;
-mod upgrade;
 mod waves;
