@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    ACL_VERSION, ConfigResource, DELETION_VERSION, Goal, METADATA_VERSION, MetadataImage, MetadataRecord,
-    PLANNER_LEVEL, QUORUM_ID_LEVEL, VALIDATION_VERSION, is_network_acl, shown_level, validation_switch,
+    ACL_VERSION, ConfigResource, DELETION_VERSION, Goal, KLAMM_VERSION, METADATA_VERSION, MetadataImage,
+    MetadataRecord, PLANNER_LEVEL, QUORUM_ID_LEVEL, VALIDATION_VERSION, is_network_acl, shown_level,
+    validation_switch,
 };
 use klamm_types::{BrokerId, ErrorCode, QuorumId, TopicName};
 
@@ -74,10 +75,8 @@ pub enum FeatureError {
         level: u16,
     },
     /// `FEATURE_UPDATE_FAILED`: a node without the feature would stop at records that the log may contain.
-    #[error(
-        "{DELETION_VERSION} cannot be lowered, since older versions cannot read the metadata that it allows"
-    )]
-    DeletionDowngrade,
+    #[error("{name} cannot be lowered, since older releases cannot read the data that it allows")]
+    Irreversible { name: String },
     /// `FEATURE_UPDATE_FAILED`: without the feature, brokers could join that ignore the topic's setting.
     #[error("{VALIDATION_VERSION} cannot be lowered while the topic {topic} has {setting}=true")]
     ValidationInUse { topic: TopicName, setting: &'static str },
@@ -91,7 +90,7 @@ impl HasErrorCode for FeatureError {
         match self {
             Self::NamedTwice { .. } => ErrorCode::InvalidRequest,
             Self::MetadataDowngrade { .. }
-            | Self::DeletionDowngrade
+            | Self::Irreversible { .. }
             | Self::ValidationInUse { .. }
             | Self::NetworkAclInUse { .. } => ErrorCode::FeatureUpdateFailed,
             Self::WrongDirection { .. }
@@ -173,8 +172,8 @@ impl<'a> FeatureControl<'a> {
         if name == METADATA_VERSION && level < current {
             return Err(FeatureError::MetadataDowngrade { current, level });
         }
-        if name == DELETION_VERSION && level < current {
-            return Err(FeatureError::DeletionDowngrade);
+        if (name == DELETION_VERSION || name == KLAMM_VERSION) && level < current {
+            return Err(FeatureError::Irreversible { name });
         }
         if name == VALIDATION_VERSION && level < current {
             self.check_no_topic_validates()?;

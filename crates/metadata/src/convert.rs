@@ -18,8 +18,8 @@ use prost::Message;
 
 use crate::{
     BrokerChanged, BrokerRegistration, ConfigResource, DirectoryId, Endpoint, FeatureRange, IncarnationId,
-    LeaderRecovery, MetadataRecord, PartitionChanged, PartitionError, PartitionRegistration, PlannerFlags,
-    ReplicasOffline, SecurityProtocol,
+    KLAMM_VERSION, LeaderRecovery, MetadataRecord, PartitionChanged, PartitionError, PartitionRegistration,
+    PlannerFlags, ReplicasOffline, SecurityProtocol,
 };
 
 /// The most bytes that one encoded batch may have, 16 MiB: some 100,000 changes of partitions.
@@ -28,8 +28,8 @@ pub const BATCH_BYTES_MAX: usize = 16 << 20;
 /// The first version of every record type. Most types have no other.
 const VERSION_1: u32 = 1;
 
-/// For partitions with the epoch of an unclean election. Written only in that case, which `control` allows
-/// from `metadata.version` 2 on.
+/// For partitions with the epoch of an unclean election, and for the level of [`KLAMM_VERSION`]. Controllers do not
+/// register, so one of 0.6.0 would ignore that level and could still be elected. It stops at this version instead.
 const VERSION_2: u32 = 2;
 
 /// For partitions with an unverified ELR or the planner's flags, or a change of them. `control` allows that
@@ -179,6 +179,7 @@ fn version_of(record: &MetadataRecord) -> u32 {
         MetadataRecord::PartitionChanged(change) => {
             (change.last_unclean_epoch, change.unverified_elr.is_some() || change.planner_flags.is_some())
         }
+        MetadataRecord::FeatureLevelSet { name, .. } if name == KLAMM_VERSION => return VERSION_2,
         _ => (None, false),
     };
     match last_unclean_epoch {
@@ -193,8 +194,11 @@ fn from_envelope(envelope: pb::RecordEnvelope) -> Result<MetadataRecord, RecordE
     let number = envelope.r#type;
     let record_type = T::try_from(number).map_err(|_| RecordError::UnknownType { record_type: number })?;
     let version = envelope.version;
-    let newest =
-        if matches!(record_type, T::PartitionCreated | T::PartitionChanged) { VERSION_3 } else { VERSION_1 };
+    let newest = match record_type {
+        T::PartitionCreated | T::PartitionChanged => VERSION_3,
+        T::FeatureLevelSet => VERSION_2,
+        _ => VERSION_1,
+    };
     if !(VERSION_1..=newest).contains(&version) {
         return Err(RecordError::UnknownVersion { record_type: number, version });
     }

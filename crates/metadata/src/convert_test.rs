@@ -532,3 +532,12 @@ fn encoded_tier_pointers_and_pending_sweeps_stay_as_they_are() {
     let inverted = TierPointer { start: Offset(10), ..pointer };
     assert!(crate::pointer_from_pb(&crate::pointer_to_pb(&inverted)).is_err());
 }
+
+#[test]
+fn only_the_level_of_klamm_version_has_a_record_version_that_0_6_rejects() {
+    for (name, version) in [(crate::KLAMM_VERSION, 2), (crate::METADATA_VERSION, 1)] {
+        let records = vec![MetadataRecord::FeatureLevelSet { name: name.to_owned(), level: 1 }];
+        assert_eq!(to_batch(&records).records[0].version, version, "{name}");
+        assert_eq!(decode_batch(encode_batch(&records)), Ok(records));
+    }
+}

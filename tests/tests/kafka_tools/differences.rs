@@ -220,6 +220,12 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         why: "schema validation needs brokers that all have it",
     },
     Difference {
+        steps: "features",
+        kafka: &[],
+        klamm: &["Feature: klamm.version *"],
+        why: "its level finalizes an upgrade of Klamm",
+    },
+    Difference {
         steps: "share-consumed share-consumed-verbose",
         kafka: &["workers jobs 0 0 0", "workers jobs 0 0 0 0"],
         klamm: &["workers jobs 0 6 0", "workers jobs 0 0 6 0"],

@@ -37,7 +37,7 @@ pub enum ClusterCommand {
     Features(features::FeaturesArgs),
     /// Show the Klamm version of each broker and controller.
     Versions(versions::VersionsArgs),
-    /// Finalize a rolling upgrade: raise the feature levels once all nodes run the new version. metadata.version cannot be lowered again.
+    /// Finalize a rolling upgrade: raise the feature levels once all nodes run the new version. After that, no downgrade is possible.
     Upgrade(upgrade::UpgradeArgs),
 }
 

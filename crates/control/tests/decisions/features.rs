@@ -118,3 +118,16 @@ fn an_acl_for_a_network_exists_only_with_its_feature() {
     assert_eq!(change(&mut cluster, "10.0.0.0/8", ConfigOperation::Delete), Ok(()));
     assert_eq!(set_level(&mut cluster, 0, FeatureUpdateKind::SafeDowngrade), Ok(()));
 }
+
+#[test]
+fn a_new_cluster_is_finalized_and_stays_so() {
+    let mut cluster = Cluster::empty();
+    let result = FeatureControl::new(&cluster.image, &cluster.config).bootstrap(QuorumId([1; 16]));
+    cluster.commit(result);
+    assert!(cluster.image.features.is_finalized_for_0_7());
+    let control = FeatureControl::new(&cluster.image, &cluster.config);
+    for name in [KLAMM_VERSION, DELETION_VERSION] {
+        let result = control.update_features(&[update(name, 0, FeatureUpdateKind::UnsafeDowngrade)]);
+        assert_eq!(result.err(), Some(FeatureError::Irreversible { name: name.to_owned() }));
+    }
+}

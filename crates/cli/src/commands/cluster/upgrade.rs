@@ -11,10 +11,15 @@ use crate::input::ask::ConfirmArgs;
 use crate::output::rows;
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
+/// What changes for clients when `klamm.version` reaches level 1.
+const MIN_ISR_NOTICE: &str = "from klamm.version 1 on, a partition with three or more replicas has min.insync.replicas=2, \
+    unless its topic or the cluster sets a value. Writes with acks=all then fail while only one replica is in sync. To \
+    keep the default of 1, first run `klamm config set brokers min.insync.replicas=1`";
+
 /// The features to raise.
 #[derive(Debug, clap::Args)]
 pub struct UpgradeArgs {
-    /// The new levels, such as metadata.version=33. Default: every feature at the highest level that all active
+    /// The new levels, such as klamm.version=1. Default: every feature at the highest level that all active
     /// brokers support.
     #[arg(value_name = "FEATURE=LEVEL", value_parser = parse_level)]
     levels: Vec<(String, i16)>,
@@ -40,7 +45,7 @@ struct Upgrade {
 
 fn parse_level(text: &str) -> Result<(String, i16), &'static str> {
     let parsed = text.split_once('=').and_then(|(name, level)| Some((name.to_owned(), level.parse().ok()?)));
-    parsed.ok_or("write a feature and a number, as in metadata.version=33")
+    parsed.ok_or("write a feature and a number, as in klamm.version=1")
 }
 
 pub(super) fn run(args: &UpgradeArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -62,6 +67,9 @@ pub(super) fn run(args: &UpgradeArgs, stdout: &mut impl Write) -> Result<Exit, F
     }
     if !obstacles.is_empty() {
         say("only feature levels that all nodes support can be raised");
+    }
+    if upgrades.iter().any(|upgrade| upgrade.feature == "klamm.version" && upgrade.from == 0) {
+        say(MIN_ISR_NOTICE);
     }
     let levels: Vec<_> = upgrades.iter().map(|upgrade| (upgrade.feature.clone(), upgrade.to)).collect();
     if !args.dry_run {
