@@ -46,7 +46,7 @@ class Cluster:
         self.klamm, self.root, self.nodes = klamm, root, []
         self.store = os.path.join(root, "store")
 
-    def start(self, ports=None):
+    def spawn(self, ports: list[int] | None) -> None:
         # Controllers keep their ports: their addresses are part of the quorum's membership.
         free = [p for p in free_ports(13) if p not in (ports or ())]
         self.registry = f"127.0.0.1:{free[9]}"
@@ -70,6 +70,9 @@ class Cluster:
             with open(os.path.join(self.root, f"node-{i}.log"), "w") as log:
                 self.nodes.append(subprocess.Popen([self.klamm, "server", "--config", path, "--ignore-environment"], stdout=log, stderr=log))
         self.boot = [f"127.0.0.1:{p}" for p in client]
+
+    def start(self, ports=None):
+        self.spawn(ports)
         deadline = time.time() + 60
         while time.time() < deadline:
             if any(n.poll() is not None for n in self.nodes):
@@ -302,8 +305,29 @@ def check_format_5(cl: Cluster) -> list[str]:
     return [] if got == "third\n" else [f"the group of the undeleted topic continues with {got!r}"]
 
 
+def kill_during_migration(cl: Cluster, ports: list[int]) -> list[str]:
+    """Kills all nodes at a random moment while the entry that migrates the metadata is written and committed."""
+    cl.spawn(ports)
+    deadline = time.time() + 60
+    try:
+        while not any("migrating the metadata" in Path(cl.root, f"node-{i}.log").read_text() for i in (1, 2, 3)):
+            if time.time() > deadline:
+                return ["no node has migrated the metadata"]
+            time.sleep(0.001)
+        time.sleep(random.choice([0, 0.002, 0.01, 0.05]))
+        return []
+    finally:
+        cl.stop(signal.SIGKILL)
+
+
+def check_migrated_levels(cl: Cluster) -> list[str]:
+    """Only the level that rules out a downgrade to the last release is left to finalize."""
+    left = [json.loads(line)["feature"] for line in cli(cl, "cluster", "upgrade", "--dry-run", "--json").splitlines()]
+    return [] if left == ["klamm.version"] else [f"left to finalize: {left}"]
+
+
 def check_upgraded_defaults(cl: Cluster) -> list[str]:
-    """Raises the features. The files' values become the cluster's, so one broker cannot change them."""
+    """Finalizes the upgrade. The files' values have become the cluster's, so one broker cannot change them."""
     cli(cl, "cluster", "upgrade", "--yes")
     cli(cl, "config", "set", "broker/1", "offsets.retention.minutes=1")
     cli(cl, "cluster", "health", "--wait", "60")
@@ -402,8 +426,12 @@ def check(klamm, archive):
         t.extractall(root)
     want = json.loads(Path(os.path.join(root, "expected.json")).read_text())
     bad = restorable(klamm, root) if "schemas" in want else []
-    cl = Cluster(klamm, root).start(want["controllers"])
+    cl = Cluster(klamm, root)
+    if want.get("format", 0) < 5:
+        bad += kill_during_migration(cl, want["controllers"])
+    cl.start(want["controllers"])
     try:
+        bad += check_migrated_levels(cl)
         names = set(KafkaConsumer(bootstrap_servers=cl.boot).topics())
         if {n for n in names if not n.startswith("_")} - {"payments"} != set(want["topics"]):
             bad.append(f"topics are {sorted(names)}")

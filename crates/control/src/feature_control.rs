@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    ACL_VERSION, ConfigResource, DELETION_VERSION, Goal, KLAMM_VERSION, METADATA_VERSION, MetadataImage,
-    MetadataRecord, PLANNER_LEVEL, QUORUM_ID_LEVEL, VALIDATION_VERSION, is_network_acl, shown_level,
-    validation_switch,
+    Goal, METADATA_VERSION, MIGRATED_LEVELS, MetadataImage, MetadataRecord, is_irreversible, shown_level,
 };
-use klamm_types::{BrokerId, ErrorCode, QuorumId, TopicName};
+use klamm_types::{BrokerId, ErrorCode, QuorumId};
 
 use crate::{ControlConfig, ControlResult, HasErrorCode};
 
@@ -65,34 +63,22 @@ pub enum FeatureError {
         /// The requested level.
         level: u16,
     },
-    /// `FEATURE_UPDATE_FAILED`: the log may contain records of the higher level, which the lower one cannot
-    /// read.
-    #[error("{METADATA_VERSION} cannot go back from {} to {}", shown_level(METADATA_VERSION, *.current), shown_level(METADATA_VERSION, *.level))]
-    MetadataDowngrade {
+    /// `FEATURE_UPDATE_FAILED`: the stored data may depend on the higher level.
+    #[error("{name} cannot go back from {} to {}", shown_level(.name, *.current), shown_level(.name, *.level))]
+    Irreversible {
+        name: String,
         /// The finalized level.
         current: u16,
         /// The requested level.
         level: u16,
     },
-    /// `FEATURE_UPDATE_FAILED`: a node without the feature would stop at records that the log may contain.
-    #[error("{name} cannot be lowered, since older releases cannot read the data that it allows")]
-    Irreversible { name: String },
-    /// `FEATURE_UPDATE_FAILED`: without the feature, brokers could join that ignore the topic's setting.
-    #[error("{VALIDATION_VERSION} cannot be lowered while the topic {topic} has {setting}=true")]
-    ValidationInUse { topic: TopicName, setting: &'static str },
-    /// `FEATURE_UPDATE_FAILED`: without the feature, brokers could join that ignore the ACL.
-    #[error("{ACL_VERSION} cannot be lowered while an ACL on {pattern} has a network as its host")]
-    NetworkAclInUse { pattern: String },
 }
 
 impl HasErrorCode for FeatureError {
     fn error_code(&self) -> ErrorCode {
         match self {
             Self::NamedTwice { .. } => ErrorCode::InvalidRequest,
-            Self::MetadataDowngrade { .. }
-            | Self::Irreversible { .. }
-            | Self::ValidationInUse { .. }
-            | Self::NetworkAclInUse { .. } => ErrorCode::FeatureUpdateFailed,
+            Self::Irreversible { .. } => ErrorCode::FeatureUpdateFailed,
             Self::WrongDirection { .. }
             | Self::UnsupportedByController { .. }
             | Self::UnsupportedByBroker { .. } => ErrorCode::InvalidUpdateVersion,
@@ -114,27 +100,21 @@ impl<'a> FeatureControl<'a> {
         Self { image, config }
     }
 
-    /// The first records of a new cluster: all features at the highest level of this binary, the planner's
-    /// default, and `drawn` as the quorum id, which must never have been used. If a quorum without an id has
-    /// reached level 3 of `metadata.version`, it gets one. Otherwise there are no records.
+    /// The first records of an active controller, as one entry. A new cluster gets the highest levels of this binary
+    /// and the planner's default. Older metadata is migrated to the levels of a finalized 0.6.0. A quorum without an id
+    /// gets `drawn`, which must never have been used.
     pub fn bootstrap(&self, drawn: QuorumId) -> ControlResult<()> {
-        let mut level = self.image.features.level(METADATA_VERSION);
+        let features = &self.image.features;
+        let set = |name: &str, level| MetadataRecord::FeatureLevelSet { name: name.to_owned(), level };
         let mut records = Vec::new();
-        if level == 0 {
-            for range in &self.config.features {
-                if range.name == METADATA_VERSION {
-                    level = range.level_max;
-                }
-                records.push(MetadataRecord::FeatureLevelSet {
-                    name: range.name.clone(),
-                    level: range.level_max,
-                });
-            }
-            if level >= PLANNER_LEVEL {
-                records.push(crate::goals::store(Goal::AutomaticByDefault));
-            }
+        if features.level(METADATA_VERSION) == 0 {
+            records.extend(self.config.features.iter().map(|range| set(&range.name, range.level_max)));
+            records.push(crate::goals::store(Goal::AutomaticByDefault));
+        } else if features.needs_migration() {
+            let raised = MIGRATED_LEVELS.into_iter().filter(|(name, level)| features.level(name) < *level);
+            records.extend(raised.map(|(name, level)| set(name, level)));
         }
-        if self.image.quorum_id.is_none() && level >= QUORUM_ID_LEVEL {
+        if self.image.quorum_id.is_none() {
             records.push(MetadataRecord::QuorumFounded { id: drawn });
         }
         ControlResult::atomic(records, ())
@@ -169,20 +149,8 @@ impl<'a> FeatureControl<'a> {
         if (upgrade && level < current) || (!upgrade && level > current) {
             return Err(FeatureError::WrongDirection { name, current, level, wanted: kind });
         }
-        if name == METADATA_VERSION && level < current {
-            return Err(FeatureError::MetadataDowngrade { current, level });
-        }
-        if (name == DELETION_VERSION || name == KLAMM_VERSION) && level < current {
-            return Err(FeatureError::Irreversible { name });
-        }
-        if name == VALIDATION_VERSION && level < current {
-            self.check_no_topic_validates()?;
-        }
-        if name == ACL_VERSION
-            && level < current
-            && let Some((_, pattern)) = self.image.configs.acls_from("").find(|(key, _)| is_network_acl(key))
-        {
-            return Err(FeatureError::NetworkAclInUse { pattern: pattern.to_owned() });
+        if level < current && is_irreversible(&name) {
+            return Err(FeatureError::Irreversible { name, current, level });
         }
         let own = self.config.features.iter().find(|range| range.name == name);
         if own.is_none_or(|range| !range.supports(level)) {
@@ -196,20 +164,5 @@ impl<'a> FeatureControl<'a> {
             Some(broker) => Err(FeatureError::UnsupportedByBroker { broker: broker.id, name, level }),
             None => Ok(()),
         }
-    }
-
-    fn check_no_topic_validates(&self) -> Result<(), FeatureError> {
-        let live = self.image.configs.resources().filter_map(|(resource, settings)| match resource {
-            ConfigResource::Topic(topic) => Some((topic, settings)),
-            _ => None,
-        });
-        // A topic in the trash would come back with its settings.
-        let trashed = self.image.trash.topics().map(|trashed| (&trashed.topic.name, &trashed.settings));
-        for (topic, settings) in live.chain(trashed) {
-            if let Some(setting) = validation_switch(settings) {
-                return Err(FeatureError::ValidationInUse { topic: topic.clone(), setting });
-            }
-        }
-        Ok(())
     }
 }

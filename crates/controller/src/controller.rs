@@ -28,6 +28,7 @@ use crate::detection::{LeaderWatch, Paths, ROUND_TRIP_MAX, is_refused_twice};
 use crate::discovery::discover_voters;
 use crate::error::StartError;
 use crate::metrics::{ControllerMetrics, ElectionCounter};
+use crate::older_nodes::OlderNodes;
 use crate::options::{ControllerOptions, RaftTiming, raft_id};
 use crate::raft::transport::{CallTimeouts, RaftTransport};
 use crate::raft::{
@@ -103,6 +104,7 @@ impl Controller {
             committed: committed.clone(),
             status: status_sender.clone(),
             leading: None,
+            older_nodes: OlderNodes::new(&raft, &transport, &committed, &status_sender),
             steps: Arc::clone(&supervision.steps),
         };
         let listener = options.inter_broker_listener.clone();

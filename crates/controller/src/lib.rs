@@ -40,6 +40,7 @@ mod discovery;
 mod error;
 mod last_contact;
 mod metrics;
+mod older_nodes;
 mod options;
 pub mod raft;
 mod service;

@@ -18,6 +18,7 @@ mod tiers;
 mod topics;
 mod trash;
 mod undeletions;
+mod upgrade;
 
 pub use acl_changes::{AclChange, AclDifference, StoredAcl};
 pub use acl_index::{AclIndex, IndexedPattern};
@@ -26,10 +27,10 @@ pub use configs::ConfigurationsImage;
 pub use defaults::{DefaultsOwner, DeletionDefaults, UncleanDefault};
 pub use features::{
     ACL_VERSION, DEAD_LETTERS_LEVEL, DELETION_VERSION, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL,
-    KLAMM_VERSION, METADATA_VERSION, METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, PLANNER_LEVEL,
-    QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, RELEASE_0_7_LEVEL, SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION,
-    TIER_LEVEL, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION,
-    is_network_acl, supported_features, validation_switch,
+    KLAMM_VERSION, METADATA_VERSION, METADATA_VERSION_LEVELS, MIGRATED_LEVELS, OFFLINE_REPLICAS_LEVEL,
+    PLANNER_LEVEL, QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, RELEASE_0_7_LEVEL, SECURITY_LEVEL, SHARE_VERSION,
+    STREAMS_VERSION, TIER_LEVEL, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
+    VALIDATION_VERSION, is_irreversible, is_network_acl, supported_features, validation_switch,
 };
 pub use goals::{Goal, NodeGoal};
 pub use history::{HistoryImage, HistoryPosition, Timeline};
@@ -43,6 +44,7 @@ pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub use topics::{BrokerLoad, PartitionCounts, TopicImage, TopicsImage};
 pub use trash::{TrashImage, TrashedTopic};
 pub use undeletions::Undeletion;
+pub use upgrade::MissingUpgradeStep;
 
 /// The last entry of the metadata log that an image includes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

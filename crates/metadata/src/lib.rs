@@ -57,6 +57,7 @@ pub use image::{AclChange, AclDifference, StoredAcl, Undeletion};
 pub use image::{DefaultsOwner, DeletionDefaults, UncleanDefault};
 pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, RegistryFact};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
+pub use image::{MIGRATED_LEVELS, MissingUpgradeStep, is_irreversible};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
 pub use image::{TrashImage, TrashedTopic};
 pub use image::{is_used_store_entry, unreadable_store_key, used_store_entry};

@@ -22,6 +22,7 @@ pub struct Release([u32; 3]);
 
 impl Release {
     pub const V0_6: Self = Self([0, 6, 0]);
+    pub const V0_7: Self = Self([0, 7, 0]);
 
     /// Parses `MAJOR.MINOR.PATCH`, and ignores a suffix such as `-rc.1`.
     pub fn parse(text: &str) -> Option<Self> {

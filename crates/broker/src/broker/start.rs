@@ -159,7 +159,7 @@ impl StartingBroker {
         tasks.spawn(essential("the store of the metadata", Arc::clone(&store).run()));
         let (following, loader) = follow_metadata(loader, &shutdown);
         tasks.spawn_on(essential("the metadata loader", following), &options.control);
-        let lifecycle = links.start_lifecycle(&options, directory, lease.clone());
+        let lifecycle = links.start_lifecycle(&options, directory, lease.clone(), &store);
         links.start_reporters(&options.control, &lifecycle, &mut tasks, &shutdown);
         let producer_ids = links.start_producer_ids(&lifecycle, &mut tasks);
         links.start_peer_watches(&options, &lifecycle, &lease, &mut tasks);
@@ -272,6 +272,7 @@ impl Links {
         options: &BrokerOptions,
         directory: DirectoryId,
         lease: SessionLease,
+        store: &ImageStore,
     ) -> BrokerLifecycle {
         let _entered = options.liveness.enter();
         BrokerLifecycle::start(LifecycleOptions {
@@ -282,6 +283,7 @@ impl Links {
             incarnations: Box::new(Arc::clone(&self.replicas)),
             clock: self.clock,
             lease,
+            is_finalized: store.newest().features.is_finalized_for_0_7(),
         })
     }
 

@@ -20,6 +20,7 @@ mod registration;
 mod session;
 mod stream;
 mod time_keeper;
+mod upgrade_check;
 
 use std::error::Error as _;
 use std::fmt;
@@ -96,6 +97,8 @@ pub struct LifecycleOptions {
     pub clock: Clock,
     /// The lease that the session extends.
     pub lease: SessionLease,
+    /// Whether the broker's copy of the metadata shows that no node of an older release can be in the cluster.
+    pub is_finalized: bool,
 }
 
 /// The state changes that the broker requests with its heartbeats.
@@ -372,7 +375,7 @@ impl LifecycleTask {
         tokio::select! {
             biased;
             true = must_stop => Ok(None),
-            registered = registrar.register(&self.options.client) => registered.map(Some),
+            registered = registrar.register(&self.options) => registered.map(Some),
         }
     }
 }

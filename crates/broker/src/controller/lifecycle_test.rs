@@ -66,6 +66,7 @@ impl Broker {
             incarnations: Box::new(begun.clone()),
             clock,
             lease: lease.clone(),
+            is_finalized: true,
         });
         Self { lifecycle, lease, clock, cache, begun }
     }

@@ -22,7 +22,7 @@ fn update(name: &str, level: u16, kind: FeatureUpdateKind) -> FeatureUpdate {
 }
 
 #[test]
-fn a_new_cluster_starts_at_the_highest_levels_once() {
+fn a_new_cluster_starts_at_the_highest_levels() {
     let mut cluster = cluster();
     let result = FeatureControl::new(&cluster.image, &cluster.config).bootstrap(QuorumId([1; 16]));
     cluster.commit(result);
@@ -31,24 +31,29 @@ fn a_new_cluster_starts_at_the_highest_levels_once() {
         cluster.image.features.levels().collect::<Vec<_>>(),
         [("group.version", 2), (METADATA_VERSION, 3)]
     );
-    cluster.config.features[1].level_max = 4;
-    assert!(
-        FeatureControl::new(&cluster.image, &cluster.config).bootstrap(QuorumId([2; 16])).records.is_empty()
-    );
 }
 
-/// A cluster created by a binary without quorum ids gets one as soon as all its binaries support them.
+/// All stored levels of `metadata.version`, also from before quorums had ids.
 #[test]
-fn a_quorum_without_an_id_gets_it_at_the_level_that_has_ids() {
-    let mut cluster = cluster();
-    for (level, id) in [(2, None), (3, Some(QuorumId([7; 16])))] {
-        cluster.commit(ControlResult::atomic(
-            vec![MetadataRecord::FeatureLevelSet { name: METADATA_VERSION.to_owned(), level }],
-            (),
-        ));
-        let result = FeatureControl::new(&cluster.image, &cluster.config).bootstrap(QuorumId([7; 16]));
-        cluster.commit(result);
-        assert_eq!(cluster.image.quorum_id, id, "level {level}");
+fn older_metadata_is_migrated_in_one_entry_and_is_not_finalized() {
+    for level in 1..=8 {
+        let mut cluster = Cluster::empty();
+        cluster.set_level(level);
+        let bootstrap = |cluster: &Cluster| {
+            FeatureControl::new(&cluster.image, &cluster.config).bootstrap(QuorumId([7; 16]))
+        };
+        assert_eq!(bootstrap(&cluster).into_entries().0.len(), 1);
+        cluster.commit(bootstrap(&cluster));
+        let mut expected = MIGRATED_LEVELS;
+        expected.sort_unstable();
+        assert_eq!(cluster.image.features.levels().collect::<Vec<_>>(), expected);
+        assert_eq!(cluster.image.quorum_id, Some(QuorumId([7; 16])));
+        assert_eq!(cluster.image.configs.resource(&ConfigResource::Planner), None, "the planner stays off");
+
+        let lowered = [update(SHARE_VERSION, 0, FeatureUpdateKind::SafeDowngrade)];
+        let lowered = FeatureControl::new(&cluster.image, &cluster.config).update_features(&lowered);
+        cluster.commit(lowered.unwrap());
+        assert!(bootstrap(&cluster).records.is_empty(), "a feature that was turned off stays off");
     }
 }
 
@@ -95,39 +100,14 @@ fn one_old_broker_holds_a_level_back() {
 }
 
 #[test]
-fn an_acl_for_a_network_exists_only_with_its_feature() {
-    let mut cluster = Cluster::new(1);
-    cluster.set_level(SECURITY_LEVEL);
-    let change = |cluster: &mut Cluster, host: &str, operation| {
-        let resource = ConfigResource::Acls("TOPIC/LITERAL/t".to_owned());
-        let operations = vec![(format!("User:a/b\0{host}\0READ\0DENY"), operation)];
-        cluster.alter_config(AlterResource { resource, operations, replace_all: false })
-    };
-    let set_level = |cluster: &mut Cluster, level, kind| {
-        let control = FeatureControl::new(&cluster.image, &cluster.config);
-        let result = control.update_features(&[update(ACL_VERSION, level, kind)]);
-        result.map(|result| drop(cluster.commit(result))).map_err(|error| error.error_code())
-    };
-    let add = || ConfigOperation::Set(String::new());
-    assert_eq!(change(&mut cluster, "10.0.0.1", add()), Ok(()));
-    assert_eq!(change(&mut cluster, "10.0.0.0/8", add()), Err(ConfigError::NoNetworkAcls));
-    assert_eq!(set_level(&mut cluster, 1, FeatureUpdateKind::Upgrade), Ok(()));
-    assert_eq!(change(&mut cluster, "10.0.0.0/8", add()), Ok(()));
-    let refused = set_level(&mut cluster, 0, FeatureUpdateKind::UnsafeDowngrade);
-    assert_eq!(refused, Err(ErrorCode::FeatureUpdateFailed));
-    assert_eq!(change(&mut cluster, "10.0.0.0/8", ConfigOperation::Delete), Ok(()));
-    assert_eq!(set_level(&mut cluster, 0, FeatureUpdateKind::SafeDowngrade), Ok(()));
-}
-
-#[test]
 fn a_new_cluster_is_finalized_and_stays_so() {
     let mut cluster = Cluster::empty();
     let result = FeatureControl::new(&cluster.image, &cluster.config).bootstrap(QuorumId([1; 16]));
     cluster.commit(result);
     assert!(cluster.image.features.is_finalized_for_0_7());
     let control = FeatureControl::new(&cluster.image, &cluster.config);
-    for name in [KLAMM_VERSION, DELETION_VERSION] {
+    for name in [KLAMM_VERSION, ACL_VERSION, DELETION_VERSION, VALIDATION_VERSION] {
         let result = control.update_features(&[update(name, 0, FeatureUpdateKind::UnsafeDowngrade)]);
-        assert_eq!(result.err(), Some(FeatureError::Irreversible { name: name.to_owned() }));
+        assert!(matches!(result, Err(FeatureError::Irreversible { .. })), "{name}");
     }
 }

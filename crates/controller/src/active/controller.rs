@@ -21,6 +21,7 @@ use super::settings::ActiveSettings;
 use crate::ControllerError;
 use crate::clock::{Clock, wall_clock};
 use crate::detection::{Probe, ROUND_TRIP_MAX, is_acknowledged_within, probe_any, probe_dying};
+use crate::older_nodes::OlderNodes;
 use crate::raft::{LogId, Raft, ServerMetrics, WatchReceiver as _};
 use crate::status::ControllerStatus;
 
@@ -41,6 +42,7 @@ pub(crate) struct ActiveController {
     pub(crate) committed: watch::Receiver<MetadataImage>,
     pub(crate) status: watch::Sender<ControllerStatus>,
     pub(crate) leading: Option<Leadership>,
+    pub(crate) older_nodes: OlderNodes,
     /// Counts the events that this task has handled, for the node's watchdog.
     pub(crate) steps: Arc<AtomicU64>,
 }
@@ -48,6 +50,7 @@ pub(crate) struct ActiveController {
 impl ActiveController {
     /// Runs until `shutdown` is cancelled or Raft stops.
     pub(crate) async fn run(mut self, mut mailboxes: Mailboxes, shutdown: CancellationToken) {
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.older_nodes.clone().check_at_start()));
         let mut leadership = self.raft.server_metrics();
         let mut committed = self.committed.clone();
         let mut ticked_at = Instant::now();
@@ -120,6 +123,10 @@ impl ActiveController {
         let has_applied_all =
             last.leader_id.term == term && u64::try_from(provenance.last_offset.0) == Ok(last.index);
         if !has_applied_all {
+            return;
+        }
+        let session_timeout = Duration::from_millis(self.settings.control.session_timeout_ms.into());
+        if !self.older_nodes.allows_takeover(term, &committed, session_timeout) {
             return;
         }
         let appender = Appender::new(self.raft.clone(), Arc::clone(&self.steps), term, committed);
@@ -216,7 +223,14 @@ impl ActiveController {
     }
 
     async fn on_session(&mut self, event: SessionEvent) {
-        let Some(leading) = &mut self.leading else { return };
+        let Some(leading) = &mut self.leading else {
+            if let SessionEvent::Opened { broker, epoch, .. } = event
+                && led_term(&self.raft.server_metrics().borrow_watched()).is_some()
+            {
+                self.older_nodes.on_heartbeat(broker, epoch);
+            }
+            return;
+        };
         match event {
             SessionEvent::Opened { broker, epoch, stream } => {
                 leading.sessions.open(broker, epoch, stream);

@@ -148,12 +148,21 @@ impl Leadership {
         }
     }
 
-    /// Appends the first records of a new cluster, and records that newer binaries add.
+    /// Appends the first records of a new cluster, or those that migrate older metadata.
     pub(crate) async fn bootstrap(&mut self, control: &ControlConfig) -> Result<(), StaleImage> {
         let (high, low) = (self.randomness.next_u64(), self.randomness.next_u64());
         let drawn = QuorumId((u128::from(high) << 64 | u128::from(low)).to_be_bytes());
         let result = FeatureControl::new(self.appender.latest(), control).bootstrap(drawn);
+        if self.appender.latest().features.needs_migration() {
+            tracing::info!(
+                "migrating the metadata of an older release; a downgrade is then possible only to 0.6.0"
+            );
+        }
         self.carry_out(result).await?;
+        // The entry was rejected, so this node no longer leads.
+        if self.appender.latest().features.needs_migration() {
+            return Err(StaleImage);
+        }
         self.maybe_start_timeline().await
     }
 

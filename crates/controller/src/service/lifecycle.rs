@@ -19,7 +19,8 @@ use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_server::BrokerLifecycle;
 use klamm_rpc::{LinkPeer, RejectionLog};
 use klamm_types::{
-    BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, LeaderEpochCache, Offset, PartitionId, Timestamp, TopicId,
+    BrokerEpoch, BrokerId, EpochEntry, ErrorCode, LeaderEpoch, LeaderEpochCache, Offset, PartitionId,
+    Timestamp, TopicId,
 };
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -27,7 +28,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::ServiceDependencies;
-use super::request_error::to_request_error;
+use super::request_error::{request_error, to_request_error};
 use crate::active::{ClockReport, Heartbeat, SessionEvent};
 
 /// How many responses may wait for a broker that does not read them.
@@ -63,17 +64,21 @@ impl BrokerLifecycle for LifecycleService {
         let decided = self.dependencies.handle.lifecycle(move |context| {
             let control =
                 ClusterControl::new(context.image, context.config, context.next_offset, context.now);
-            outcome(control.register(context.liveness, &request))
+            match context.image.admits_release(&request.features) {
+                true => outcome(control.register(context.liveness, &request)).map(Some),
+                false => ControlResult::stepwise(Vec::new(), None),
+            }
         });
         let (_, outcome) = decided.await?;
         let control = &self.dependencies.control;
         let result = match outcome {
-            Ok(registered) => R::Registered(pb::Registered {
+            Some(Ok(registered)) => R::Registered(pb::Registered {
                 broker_epoch: registered.epoch.0,
                 session_timeout_ms: control.session_timeout_ms,
                 heartbeat_interval_ms: control.heartbeat_interval_ms,
             }),
-            Err(error) => R::Refusal(to_request_error(&error)),
+            Some(Err(error)) => R::Refusal(to_request_error(&error)),
+            None => R::Refusal(request_error(ErrorCode::UnsupportedVersion, outdated(broker))),
         };
         Ok(Response::new(pb::RegisterResponse { result: Some(result) }))
     }
@@ -177,6 +182,13 @@ impl BrokerLifecycle for LifecycleService {
         };
         Ok(Response::new(pb::ReportLogsResponse { result: Some(result) }))
     }
+}
+
+fn outdated(broker: BrokerId) -> String {
+    format!(
+        "broker {broker} runs a release that is too old for this cluster; upgrade it to {}",
+        env!("CARGO_PKG_VERSION")
+    )
 }
 
 fn log_recovered(Recovered { partition, leader, log_end_offset, kind }: &Recovered) {
@@ -295,6 +307,11 @@ impl Session {
                     "the broker id and epoch cannot change within a session",
                 ));
             }
+            if self.is_outdated(broker, epoch) {
+                let refusal = request_error(ErrorCode::StaleBrokerEpoch, outdated(broker));
+                let result = Some(pb::heartbeat_response::Result::Refusal(refusal));
+                return Ok(pb::HeartbeatResponse { sequence: message.sequence, result });
+            }
             self.dependencies.handle.session(SessionEvent::Opened { broker, epoch, stream: self.number })?;
             self.opened = Some((broker, epoch));
         }
@@ -307,6 +324,14 @@ impl Session {
             None => self.decide(heartbeat, defaults).await?,
         };
         Ok(pb::HeartbeatResponse { sequence: message.sequence, result: Some(result) })
+    }
+
+    /// Whether this is the session of a broker that was cut off while the cluster moved on from its release.
+    fn is_outdated(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
+        let image = self.dependencies.committed.borrow().clone();
+        let registration = image.cluster.broker(broker).filter(|known| known.epoch == epoch);
+        registration.is_some_and(|known| !image.admits_release(&known.features))
+            && self.dependencies.status.borrow().is_active
     }
 
     /// Answers a routine heartbeat at once.

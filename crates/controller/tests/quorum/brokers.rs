@@ -32,6 +32,8 @@ pub(crate) struct FakeBroker {
 
 fn register_request(id: i32, port: u16) -> pb::RegisterRequest {
     let identity = |text: String| Bytes::from(format!("{text:0>16}"));
+    let mut features = klamm_metadata::supported_features();
+    features.push(klamm_metadata::FeatureRange::own_release());
     pb::RegisterRequest {
         caller: Some(caller(id)),
         incarnation_id: identity(format!("{id}-{port}")),
@@ -43,7 +45,7 @@ fn register_request(id: i32, port: u16) -> pb::RegisterRequest {
             security_protocol: records::SecurityProtocol::Plaintext.into(),
         }],
         rack: None,
-        features: klamm_metadata::supported_features().iter().map(klamm_metadata::feature_to_pb).collect(),
+        features: features.iter().map(klamm_metadata::feature_to_pb).collect(),
         cordoned: false,
         marker_epoch: None,
         verdict: pb::RecoveryVerdict::CrashedDurable.into(),

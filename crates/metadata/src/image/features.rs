@@ -86,6 +86,23 @@ pub const PLANNER_LEVEL: u16 = 8;
 /// store](crate::TiersImage).
 pub const TIER_LEVEL: u16 = 8;
 
+/// The levels of a finalized 0.6.0, to which the first active controller raises older metadata.
+pub const MIGRATED_LEVELS: [(&str, u16); 8] = [
+    (METADATA_VERSION, 8),
+    (ACL_VERSION, 1),
+    (DELETION_VERSION, 2),
+    (VALIDATION_VERSION, 1),
+    (GROUP_VERSION, 1),
+    (SHARE_VERSION, 2),
+    (STREAMS_VERSION, 1),
+    (TRANSACTION_VERSION, 2),
+];
+
+/// Whether the level of `feature` can never be lowered. An operator may turn off Kafka's other features.
+pub fn is_irreversible(feature: &str) -> bool {
+    feature == METADATA_VERSION || feature.starts_with("klamm.")
+}
+
 /// The features that this binary supports, for its registration, ordered by name.
 pub fn supported_features() -> Vec<FeatureRange> {
     let range =
@@ -130,6 +147,12 @@ impl FeaturesImage {
     /// Whether the upgrade to 0.5.0 or later is finalized, so that no node of 0.4.0 can join.
     pub fn is_finalized_for_0_5(&self) -> bool {
         self.level(DELETION_VERSION) >= RELEASE_0_5_LEVEL
+    }
+
+    /// Whether these are the levels of a cluster that has not finalized 0.6.0. A new cluster has none yet.
+    pub fn needs_migration(&self) -> bool {
+        self.level(METADATA_VERSION) > 0
+            && MIGRATED_LEVELS.iter().any(|&(name, level)| is_irreversible(name) && self.level(name) < level)
     }
 
     /// Whether the upgrade to 0.7.0 or later is finalized, so that no node of 0.6.0 can join.

@@ -10,7 +10,7 @@ use klamm_pb::controller::v1::{
 };
 use klamm_pb::raft::v1::RecallRequest;
 use klamm_rpc::stubs::raft::v1::raft_client::RaftClient;
-use klamm_rpc::{Deadline, KnownQuorum, TrafficClass};
+use klamm_rpc::{Deadline, KnownQuorum, RpcError, TrafficClass};
 use klamm_types::{BrokerId, NodeAddress, Offset, Release};
 
 use super::{ControllerClient, ControllerError, Submitted};
@@ -60,6 +60,22 @@ pub trait ControllerApi: Send + Sync + 'static {
 }
 
 impl ControllerClient {
+    /// The release that the controller `id` at `address` names, if any.
+    pub(crate) fn ask_release(
+        &self,
+        id: BrokerId,
+        address: NodeAddress,
+    ) -> BoxFuture<'static, Result<Option<Release>, RpcError>> {
+        let channel = self.channel(&address, TrafficClass::Control);
+        let request = RecallRequest { header: Some(self.identity().raft_header(id.0.unsigned_abs().into())) };
+        let deadline = Deadline::after(self.config.attempt_timeout);
+        Box::pin(async move {
+            let mut client = RaftClient::new(channel?);
+            let response = deadline.run(client.recall(deadline.request(request))).await?;
+            Ok(Release::from_features(response.features.iter().map(|feature| feature.name.as_str())))
+        })
+    }
+
     /// The id of the controller at `address`, if one responds there. It need not be a voter.
     pub fn id_at(&self, address: NodeAddress) -> BoxFuture<'static, Option<BrokerId>> {
         // A controller that has never joined a quorum responds only to a caller that names none.
@@ -144,14 +160,8 @@ impl ControllerApi for ControllerClient {
     }
 
     fn release_of(&self, id: BrokerId, address: NodeAddress) -> BoxFuture<'static, Option<Release>> {
-        let channel = self.channel(&address, TrafficClass::Control);
-        let request = RecallRequest { header: Some(self.identity().raft_header(id.0.unsigned_abs().into())) };
-        let deadline = Deadline::after(self.config.attempt_timeout);
-        Box::pin(async move {
-            let mut client = RaftClient::new(channel.ok()?);
-            let response = deadline.run(client.recall(deadline.request(request))).await.ok()?;
-            Release::from_features(response.features.iter().map(|feature| feature.name.as_str()))
-        })
+        let asked = self.ask_release(id, address);
+        Box::pin(async move { asked.await.ok().flatten() })
     }
 }
 

@@ -8,8 +8,8 @@ use klamm_pb::controller::v1 as pb;
 use klamm_types::{BrokerEpoch, ErrorCode};
 use tracing::{info, warn};
 
-use super::{DUPLICATE_PAUSE, REGISTER_TIMEOUT};
-use crate::controller::client::{ControllerClient, ControllerError};
+use super::{DUPLICATE_PAUSE, LifecycleOptions, REGISTER_TIMEOUT, upgrade_check};
+use crate::controller::client::ControllerError;
 use crate::storage::log_dirs::RecoveryVerdict;
 
 /// How long another process may hold this broker's id before this one gives up: Kafka's default of
@@ -55,13 +55,13 @@ impl Registrar {
     /// id.
     pub(super) async fn register(
         &mut self,
-        client: &ControllerClient,
+        options: &LifecycleOptions,
     ) -> Result<pb::Registered, ControllerError> {
-        let mut pauses = client.backoff();
+        let mut pauses = options.client.backoff();
         let mut last_code = ErrorCode::None;
         let mut held_by_another = Duration::ZERO;
         loop {
-            let error = match client.call(self.message(), REGISTER_TIMEOUT).await {
+            let error = match self.attempt(options).await {
                 Ok(registered) => {
                     self.was_taken = true;
                     info!(broker_epoch = registered.broker_epoch, "registered with the controller");
@@ -94,6 +94,13 @@ impl Registrar {
                 }
             }
         }
+    }
+
+    async fn attempt(&self, options: &LifecycleOptions) -> Result<pb::Registered, ControllerError> {
+        if !options.is_finalized && !self.was_taken {
+            upgrade_check::check(&options.client, &options.cache).await?;
+        }
+        options.client.call(self.message(), REGISTER_TIMEOUT).await
     }
 
     fn message(&self) -> pb::RegisterRequest {
