@@ -4,8 +4,8 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    ClusterStateKey, ConfigResource, DELETION_VERSION, MetadataImage, MetadataRecord, PartitionChanged,
-    PartitionRegistration, TopicImage, is_tiered,
+    ClusterStateKey, ConfigResource, MetadataImage, MetadataRecord, PartitionChanged, PartitionRegistration,
+    TopicImage, is_tiered,
 };
 use klamm_types::{BrokerId, MirrorKey, MirrorState, PartitionId, PartitionRecord};
 
@@ -148,9 +148,6 @@ fn restart_obstacle(
         Some(
             "it is tiered or holds schemas; delete the topic here, and the copier makes a new one".to_owned(),
         )
-    } else if !image.features.is_finalized_for_0_5() {
-        // A broker of release 0.4.0 would keep its log.
-        Some(format!("that needs {DELETION_VERSION} 2; raise it with `klamm cluster upgrade`"))
     } else {
         None
     }

@@ -121,7 +121,7 @@ pub(crate) fn check_change(
 }
 
 /// Compaction would remove records that the source keeps, and no comparison of offsets would show that. So only
-/// a copier may change the policy of a live copy. Its change also names the source, which that of release 0.4.0 lacks.
+/// a copier may change the policy of a live copy. Its change also names the source.
 pub(crate) fn check_policy(
     image: &MetadataImage,
     topic: &TopicName,
@@ -132,7 +132,7 @@ pub(crate) fn check_policy(
     let old = image.configs.value(&ConfigResource::Topic(topic.clone()), POLICY);
     let new = settings.get(POLICY).map(String::as_str);
     let may_compact = new != old && new != Some("delete");
-    if is_live && may_compact && !names_source && image.features.is_finalized_for_0_5() {
+    if is_live && may_compact && !names_source {
         return refuse(
             settings,
             POLICY,

@@ -37,7 +37,6 @@ pub use self::forecast::{Forecast, NodeForecast};
 pub use self::loads::LoadReport;
 pub use self::situation::Wait;
 pub use self::under_way::{Blocked, Move, Obstacle};
-pub use crate::goals::is_available;
 
 /// How long a partition stays where it is after a move for its size, in milliseconds. Sizes change, so such
 /// moves could otherwise go back and forth.
@@ -90,9 +89,6 @@ impl Planner {
     ) -> ControlResult<Step> {
         let mut draft = Draft::new(control.image);
         let mut step = Step::default();
-        if !is_available(control.image) {
-            return ControlResult::stepwise(draft.records, step);
-        }
         self.presence.observe(control.image, now);
         self.loads.forget_gone(control.image);
         self.cooling.retain(|_, at| now.millis_since(*at) < COOL_DOWN_MS);

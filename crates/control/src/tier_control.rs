@@ -10,8 +10,7 @@
 use std::collections::BTreeMap;
 
 use klamm_metadata::{
-    ConfigResource, METADATA_VERSION, MetadataImage, MetadataRecord, REMOTE_STORAGE_ENABLE, TIER_LEVEL,
-    is_always_copied, is_tiered, shown_level,
+    ConfigResource, MetadataImage, MetadataRecord, REMOTE_STORAGE_ENABLE, is_always_copied, is_tiered,
 };
 use klamm_types::{
     BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionId, TierPointer, TopicId, TopicName,
@@ -48,8 +47,6 @@ pub struct TierProposal {
 /// Why a proposal is rejected, in the order of the checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TierError {
-    #[error("tiered storage needs metadata.version {}", shown_level(METADATA_VERSION, TIER_LEVEL))]
-    MetadataVersion,
     #[error("the partition does not exist")]
     UnknownPartition,
     #[error("broker {broker} does not lead the partition in epoch {epoch}")]
@@ -67,7 +64,6 @@ pub enum TierError {
 impl HasErrorCode for TierError {
     fn error_code(&self) -> ErrorCode {
         match self {
-            Self::MetadataVersion => ErrorCode::UnsupportedVersion,
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             Self::Fenced { .. } => ErrorCode::FencedLeaderEpoch,
             Self::Sequence { .. } | Self::Off => ErrorCode::InvalidUpdateVersion,
@@ -122,9 +118,6 @@ impl<'a> TierControl<'a> {
 
 fn check(image: &MetadataImage, broker: BrokerId, proposal: &TierProposal) -> Result<(), TierError> {
     let &TierProposal { topic, partition, leader_epoch, pointer, .. } = proposal;
-    if image.features.level(METADATA_VERSION) < TIER_LEVEL {
-        return Err(TierError::MetadataVersion);
-    }
     let known = image.topics.topic(topic).ok_or(TierError::UnknownPartition)?;
     let registration = known.partition(partition).ok_or(TierError::UnknownPartition)?;
     if registration.leader != Some(broker) || registration.leader_epoch != leader_epoch {
@@ -212,10 +205,6 @@ pub(crate) fn check_settings(
             return refuse(REMOTE_STORAGE_ENABLE, "false", allowed);
         }
         return Ok(());
-    }
-    if image.features.level(METADATA_VERSION) < TIER_LEVEL {
-        let allowed = format!("{}; raise it with `klamm cluster upgrade`", TierError::MetadataVersion);
-        return refuse(REMOTE_STORAGE_ENABLE, "true", allowed);
     }
     let has_tiered_records =
         |id| image.tiers.of_topic(id).any(|(_, known)| !known.is_empty() && !known.is_copy);

@@ -9,8 +9,6 @@
 //!                                  ▲      │ no answer, or refused
 //!                                  └──────┘
 //! ```
-//! Below level 4 of `metadata.version`, single replicas cannot be marked as offline. Then the broker requests
-//! to be fenced as long as a directory is out of service.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_metadata::{METADATA_VERSION, OFFLINE_REPLICAS_LEVEL};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::Deadline;
 use klamm_types::Backoff;
@@ -112,16 +109,8 @@ impl OfflineReporter {
         }
         let (image, epoch) = (self.replicas.image(), self.replicas.broker_epoch());
         let full = self.replicas.take_full(&image, REPLICAS_MAX);
-        let can_report = image.features.level(METADATA_VERSION) >= OFFLINE_REPLICAS_LEVEL;
-        if !can_report {
-            self.lifecycle.set_wants_fence(self.replicas.log_dirs().has_failed());
-        }
-        let unreported =
-            if can_report { self.replicas.take_unreported(&image, REPLICAS_MAX) } else { Vec::new() };
+        let unreported = self.replicas.take_unreported(&image, REPLICAS_MAX);
         if unreported.is_empty() && full.is_empty() {
-            if !can_report {
-                return ReportOutcome::Settled;
-            }
             // If the broker has registered again since this check, the new registration requests its own
             // fence.
             if self.lifecycle.state().epoch == epoch {

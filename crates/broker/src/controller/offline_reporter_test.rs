@@ -185,23 +185,6 @@ async fn a_broker_that_misses_a_directory_stays_fenced_until_it_has_said_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn below_level_4_the_broker_is_fenced_as_a_whole_until_the_level_is_raised() {
-    let controller = controller(3, 4).await;
-    let broker = start(&controller, &MemoryFs::new()).await;
-    until_hosted(&broker, 4).await;
-    let lost = partitions_in(&broker, "/two");
-    controller.wait_for(|script| script.heartbeats().next_back().is_some_and(|sent| !sent.want_fence)).await;
-    fail(&broker, "/two");
-    let fenced = controller.wait_for(|script| script.heartbeats().any(|sent| sent.want_fence)).await;
-    assert_eq!(fenced.offline_reports().count(), 0, "the controller does not support such reports");
-    controller.update(|script| script.commit(&[level(4)]));
-    until_marked(&broker, 2).await;
-    let wants_none = |script: &Script| script.heartbeats().next_back().is_some_and(|sent| !sent.want_fence);
-    let script = controller.wait_for(wants_none).await;
-    assert_eq!(reported(script.offline_reports().next().unwrap()), lost);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn offline_replicas_are_reported_again_after_a_new_registration() {
     let controller = controller(4, 4).await;
     let broker = start(&controller, &MemoryFs::new()).await;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_log::{Log, LogMove};
-use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL};
+use klamm_metadata::MetadataImage;
 use klamm_types::Timestamp;
 use tokio::sync::watch;
 
@@ -87,8 +87,7 @@ impl OverdueWatch {
     }
 
     fn store_facts(&self, image: &MetadataImage) -> Option<StoreFacts> {
-        let tiering =
-            self.tiering.as_ref().filter(|_| image.features.level(METADATA_VERSION) >= TIER_LEVEL)?;
+        let tiering = self.tiering.as_ref()?;
         let backups = self.backups.as_ref()?.borrow().clone();
         Some(StoreFacts {
             limits: self.replicas.tier()?.limits(),

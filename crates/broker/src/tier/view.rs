@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use klamm_log::{Log, LogError};
-use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataImage, TIER_LEVEL, is_always_copied};
+use klamm_metadata::{ConfigResource, MetadataImage, is_always_copied};
 use klamm_replica::tier::{
     Evidence, TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
 };
@@ -80,10 +80,6 @@ pub(super) fn settings(context: &TierContext, partition: &PartitionHandle) -> Ti
 /// Polls `machine`, and polls it again if the first poll has moved the log start. May wait for the disk.
 pub(super) fn poll(context: &TierContext, partition: &PartitionHandle, machine: &mut Tiering) -> Polled {
     let mut polled = Polled::default();
-    // Until the cluster is upgraded, the controller would reject the pointers of internal topics.
-    if context.host.image().features.level(METADATA_VERSION) < TIER_LEVEL {
-        return polled;
-    }
     let log = partition.log();
     let mut effects = Vec::new();
     for _ in 0..2 {

@@ -61,9 +61,7 @@ impl Forecast {
             under_way.push(one.planned);
         }
         // The planner waits for a broker that is down, so a plan without that broker would mislead.
-        let may_balance = super::is_available(situation.control.image)
-            && situation.may_balance()
-            && !matches!(situation.wait, Some(Wait::Down(_)));
+        let may_balance = situation.may_balance() && !matches!(situation.wait, Some(Wait::Down(_)));
         let mut queued = Vec::new();
         for _ in 0..ROUNDS_MAX {
             layout.end_moves();

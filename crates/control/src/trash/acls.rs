@@ -22,7 +22,7 @@ pub enum AclPolicy {
 
 /// Stores the changes of ACLs that `draft` has made to `before`.
 pub(crate) fn note_acl_changes(draft: &mut Draft, before: &MetadataImage) {
-    if !before.features.is_finalized_for_0_5() || before.trash_retention_ms() == 0 {
+    if before.trash_retention_ms() == 0 {
         return;
     }
     let changes = draft.records.iter().filter_map(|record| match record {
@@ -101,9 +101,6 @@ impl AclPolicy {
 
     /// Makes `acls` apply to `name`. The new ones are literal, so that they affect no other topic.
     pub(super) fn give(self, draft: &mut Draft, acls: &[StoredAcl<'_>], name: &TopicName) {
-        if !draft.image().features.is_finalized_for_0_5() {
-            return;
-        }
         // If a restricted user may use a name without ACLs, it is open to all, and any ACL narrows that.
         let may_allow = self != Self::Restricted || draft.image().acls_of_topic(name).is_empty();
         let pattern = StoredAcl::pattern_of(name);

@@ -99,8 +99,7 @@ impl ReplicationControl<'_> {
     fn topic_to_put_aside<'a>(&self, wanted: &'a Undelete) -> Option<(TopicId, &'a TopicName)> {
         let other =
             self.image.topics.topic_by_name(&wanted.new_name).filter(|other| other.id != wanted.id)?;
-        let is_possible = self.image.features.is_finalized_for_0_5();
-        Some((other.id, wanted.aside_name.as_ref().filter(|_| is_possible)?))
+        Some((other.id, wanted.aside_name.as_ref()?))
     }
 
     fn put_aside(
@@ -158,9 +157,7 @@ impl ReplicationControl<'_> {
             let registration = revival.partition(draft.image(), partition, old)?;
             draft.push(MetadataRecord::PartitionCreated { topic: id, partition, registration });
         }
-        if self.image.features.is_finalized_for_0_5() {
-            draft.push(undeletion.record(id));
-        }
+        draft.push(undeletion.record(id));
         Ok(())
     }
 

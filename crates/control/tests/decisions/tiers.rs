@@ -207,19 +207,6 @@ fn tiered_records_are_never_compacted() {
 }
 
 #[test]
-fn a_cluster_that_is_not_upgraded_has_no_tiering() {
-    let mut cluster = Cluster::new(2);
-    cluster.set_level(TIER_LEVEL - 1);
-    cluster.topic("t", 1, &[&[1, 2]]);
-    assert!(set(&mut cluster, REMOTE_STORAGE_ENABLE, "true").is_err());
-    let configs = vec![(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned())];
-    let created = cluster.create(NewTopic { name: "u".to_owned(), configs, ..NewTopic::default() });
-    assert!(matches!(created, Err(TopicError::Config(_))), "{created:?}");
-    let first = proposal(&cluster, TierPointer::EMPTY.next());
-    assert_eq!(send(&mut cluster, first), Err(TierError::MetadataVersion));
-}
-
-#[test]
 fn only_a_deleted_topic_with_a_pointer_leaves_a_pending_sweep() {
     let mut cluster = tiered(false);
     let tiered = id(&cluster);

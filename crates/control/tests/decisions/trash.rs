@@ -17,7 +17,7 @@ const NOON: Timestamp = Timestamp(1_800_000_000_000);
 fn cluster() -> (Cluster, TopicId) {
     let mut cluster = Cluster::new(3);
     cluster.set_level(HISTORY_LEVEL);
-    commit(&mut cluster, MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level: 1 });
+    commit(&mut cluster, MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level: 2 });
     let started =
         RestoreControl::new(&cluster.image, cluster.next_offset()).start_timeline(&mut cluster.chance);
     cluster.commit(started.expect("a timeline starts"));

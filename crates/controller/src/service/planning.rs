@@ -216,7 +216,7 @@ impl Snapshot {
             .map(|(index, one)| self.planned_move(one, index < forecast.under_way.len()));
         let open = self.image.goals().filter(|goal| *goal != Goal::AutomaticByDefault);
         pb::Plan {
-            is_automatic: forecast.is_automatic && klamm_control::planner::is_available(&self.image),
+            is_automatic: forecast.is_automatic,
             goals: open.map(|goal| pb::ConfigEntry { key: goal.key(), value: goal.value() }).collect(),
             nodes: ids.into_iter().map(node).collect(),
             moves: listed.collect(),

@@ -60,8 +60,7 @@ impl MetadataImage {
     /// The last topic in the trash that had the name of `topic`, if `topic` is new and has not come back itself.
     pub fn deleted_namesake(&self, topic: &TopicImage) -> Option<&TopicImage> {
         let trashed = self.trash.topics().rfind(|trashed| trashed.topic.name == topic.name)?;
-        (self.features.is_finalized_for_0_5() && self.undeletion(topic.id).is_none())
-            .then_some(&*trashed.topic)
+        self.undeletion(topic.id).is_none().then_some(&*trashed.topic)
     }
 
     /// When retention by time applies to the topic again, if an undelete has paused it.

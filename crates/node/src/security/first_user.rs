@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use klamm_broker::broker::Broker;
 use klamm_broker::controller::client::ControllerApi as _;
 use klamm_config::{Key, keys};
-use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataImage, SECURITY_LEVEL};
+use klamm_metadata::{ConfigResource, MetadataImage};
 use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::{AlterConfigs, AlterResource, ConfigOperation};
@@ -119,7 +119,7 @@ impl FirstUser {
     /// passwords.
     pub(crate) async fn create(users: &[Self], broker: &Broker) {
         let image = broker.metadata().image();
-        if has_user(&image) || image.features.level(METADATA_VERSION) < SECURITY_LEVEL {
+        if has_user(&image) {
             return;
         }
         let user = users.iter().map(|user| user.name.as_str()).collect::<Vec<_>>().join(",");

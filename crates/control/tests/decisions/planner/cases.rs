@@ -71,16 +71,6 @@ fn an_older_cluster_or_one_that_is_turned_off_moves_only_on_request() {
 }
 
 #[test]
-fn nothing_is_stored_that_the_previous_release_could_not_read() {
-    let mut world = World::new(3, &["", ""]);
-    world.record(MetadataRecord::FeatureLevelSet { name: METADATA_VERSION.to_owned(), level: 7 });
-    let topic = world.pinned_topic("t", &[&[1], &[1], &[1]]);
-    assert_eq!(world.set(ConfigResource::Planner, "node/1", Some("drain")), Err(ConfigError::NoPlanner));
-    assert!(reassign(&mut world, 0, &[1]) && world.settle().is_empty());
-    assert!(!world.image.topics.partition(topic, PartitionId(0)).unwrap().planner_flags.is_pinned);
-}
-
-#[test]
 fn replicas_that_were_placed_by_hand_stay_unless_their_broker_leaves() {
     let mut world = World::new(4, &["", "", ""]);
     let topic = world.pinned_topic("t", &[&[1], &[1], &[1], &[1], &[1], &[1]]);

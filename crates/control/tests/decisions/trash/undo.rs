@@ -6,12 +6,6 @@ const MINUTE_MS: i64 = 60_000;
 const DENY_EVE: &str = "User:eve\0*\0READ\0DENY";
 const ALLOW_APP: &str = "User:app\0*\0READ\0ALLOW";
 
-fn upgraded() -> (Cluster, TopicId) {
-    let (mut cluster, id) = cluster();
-    commit(&mut cluster, MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level: 2 });
-    (cluster, id)
-}
-
 fn swap(id: TopicId) -> Undelete {
     Undelete { aside_name: Some(name("aside")), ..Undelete::of(id, name("t")) }
 }
@@ -35,7 +29,7 @@ fn acls<'a>(cluster: &'a Cluster, topic: &str) -> Vec<&'a str> {
 
 #[test]
 fn one_entry_puts_the_new_topic_aside_and_gives_the_old_one_higher_epochs() {
-    let (mut cluster, old) = upgraded();
+    let (mut cluster, old) = cluster();
     delete(&mut cluster, &[old], Some(NOON));
     let new = cluster.topic("t", 1, &[&[3]]);
     give_objects(&mut cluster, new);
@@ -67,7 +61,7 @@ fn one_entry_puts_the_new_topic_aside_and_gives_the_old_one_higher_epochs() {
 
 #[test]
 fn a_topic_that_came_back_under_another_name_can_still_take_its_first_one() {
-    let (mut cluster, old) = upgraded();
+    let (mut cluster, old) = cluster();
     delete(&mut cluster, &[old], Some(NOON));
     let new = cluster.topic("t", 1, &[&[3]]);
     undelete(&mut cluster, old, "look", false).unwrap();
@@ -78,16 +72,8 @@ fn a_topic_that_came_back_under_another_name_can_still_take_its_first_one() {
 }
 
 #[test]
-fn nothing_is_put_aside_before_the_features_are_raised() {
-    let (mut cluster, old) = cluster();
-    delete(&mut cluster, &[old], Some(NOON));
-    cluster.topic("t", 1, &[&[3]]);
-    assert_eq!(apply(&mut cluster, &swap(old), NOON), Err(TrashError::NameTaken { other: name("t") }));
-}
-
-#[test]
 fn a_pause_of_writes_ends_in_time_whatever_the_clock_does() {
-    let (mut cluster, old) = upgraded();
+    let (mut cluster, old) = cluster();
     delete(&mut cluster, &[old], Some(NOON));
     let new = cluster.topic("t", 1, &[&[3]]);
     let pause = |cluster: &mut Cluster| {
@@ -108,7 +94,7 @@ fn a_pause_of_writes_ends_in_time_whatever_the_clock_does() {
 
 #[test]
 fn retention_waits_for_the_lost_time_or_for_the_operator() {
-    let (mut cluster, id) = upgraded();
+    let (mut cluster, id) = cluster();
     let set_retention = |cluster: &mut Cluster, minutes: i64| {
         let value = (minutes * MINUTE_MS).to_string();
         cluster.set_config(ConfigResource::Topic(name("t")), "retention.ms", &value).unwrap();
@@ -140,7 +126,7 @@ fn retention_waits_for_the_lost_time_or_for_the_operator() {
 
 #[test]
 fn a_grace_of_zero_ends_the_hold_of_retention() {
-    let (mut cluster, id) = upgraded();
+    let (mut cluster, id) = cluster();
     delete(&mut cluster, &[id], Some(NOON));
     apply(&mut cluster, &swap(id), NOON).unwrap();
     assert!(cluster.image.retention_pause(id).is_some());
@@ -157,7 +143,7 @@ fn a_grace_of_zero_ends_the_hold_of_retention() {
 #[test]
 fn acls_that_went_with_the_topic_come_back_for_it_alone_and_only_for_an_administrator() {
     for (new_name, policy) in [("t", AclPolicy::Restore), ("u", AclPolicy::Restore), ("t", AclPolicy::Keep)] {
-        let (mut cluster, id) = upgraded();
+        let (mut cluster, id) = cluster();
         let add_and_remove = |cluster: &mut Cluster, entry| {
             set_acl(cluster, "LITERAL/t", entry, true);
             set_acl(cluster, "LITERAL/t", entry, false);
@@ -184,7 +170,7 @@ fn acls_that_went_with_the_topic_come_back_for_it_alone_and_only_for_an_administ
 
 #[test]
 fn recovered_records_stay_closed_to_denied_users() {
-    let (mut cluster, id) = upgraded();
+    let (mut cluster, id) = cluster();
     let allow_all = "User:eve\0*\0ALL\0ALLOW";
     set_acl(&mut cluster, "PREFIXED/shared", allow_all, true);
     set_acl(&mut cluster, "LITERAL/t", ALLOW_APP, true);
@@ -209,7 +195,7 @@ fn recovered_records_stay_closed_to_denied_users() {
 fn a_denial_follows_a_topic_to_another_name_under_every_policy() {
     for policy in [AclPolicy::Restore, AclPolicy::Keep, AclPolicy::Restricted] {
         for (new_name, other) in [("t", "aside"), ("u", "u")] {
-            let (mut cluster, id) = upgraded();
+            let (mut cluster, id) = cluster();
             delete(&mut cluster, &[id], Some(NOON));
             cluster.topic("t", 1, &[&[1]]);
             set_acl(&mut cluster, "LITERAL/t", DENY_EVE, true);
@@ -222,7 +208,7 @@ fn a_denial_follows_a_topic_to_another_name_under_every_policy() {
 
 #[test]
 fn a_tenant_gains_nothing_by_an_undelete() {
-    let (mut cluster, id) = upgraded();
+    let (mut cluster, id) = cluster();
     let allow_all = "User:eve\0*\0ALL\0ALLOW";
     set_acl(&mut cluster, "LITERAL/*", allow_all, true);
     set_acl(&mut cluster, "LITERAL/t", ALLOW_APP, true);
@@ -243,7 +229,7 @@ fn a_tenant_gains_nothing_by_an_undelete() {
 fn an_accepted_loss_waits_for_no_broker_that_is_down() {
     let cases: [(&[i32], &[i32]); 3] = [(&[2, 3], &[2, 3]), (&[2, 3, 1], &[2, 3]), (&[2, 3, 1], &[2, 3, 1])];
     for (replicas, isr) in cases {
-        let (mut cluster, first) = upgraded();
+        let (mut cluster, first) = cluster();
         delete(&mut cluster, &[first], Some(NOON));
         let id = cluster.topic("t", 2, &[replicas]);
         if isr != replicas {

@@ -164,7 +164,7 @@ impl DescribeConfigsHandler {
             PrivateResource::StrayLogs if is_own() => Ok(strays::entries(self.plane.as_ref()?)),
             PrivateResource::TierStatus => tiers::status(self.plane.as_ref()?, name),
             PrivateResource::RegistryFacts => Ok(registry_facts::entries(&self.cluster, view.image(), name)),
-            PrivateResource::Trash if name.is_empty() => trash::entries(view.image()),
+            PrivateResource::Trash if name.is_empty() => Ok(trash::entries(view.image())),
             PrivateResource::Trash if name.contains('/') => trash::entries_of_topic(view.image(), name),
             PrivateResource::MirrorTopics if name.is_empty() => Ok(mirrors::topics(self.plane.as_ref()?)),
             PrivateResource::MirrorRecord => Ok(mirrors::record(view.image(), name)),

@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use klamm_broker::partition::{AppendFailure, MirrorError};
 use klamm_broker::tier::{Recovery, RecoveryError, RecoveryRequest};
-use klamm_metadata::{DELETION_VERSION, MetadataImage, TopicImage};
+use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
@@ -83,10 +83,6 @@ async fn run(
 }
 
 fn check(image: &MetadataImage, topic: &TopicImage, target: Option<&TopicImage>) -> Result<(), ApiError> {
-    if !image.features.is_finalized_for_0_5() {
-        let reason = format!("a recovery needs {DELETION_VERSION} 2; raise it with `klamm cluster upgrade`");
-        return Err(ApiError::new(ErrorCode::UnsupportedVersion, reason));
-    }
     let Some(target) = target else { return Ok(()) };
     let problem = if image.recovery_source(&target.name) != Some(topic.id.to_string().as_str()) {
         "exists, and is no recovery of"

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_metadata::{DELETION_VERSION, MetadataImage, TrashedTopic};
+use klamm_metadata::{MetadataImage, TrashedTopic};
 use klamm_pb::controller::v1::ChangeTrash;
 use klamm_pb::controller::v1::change_trash::{Action, Erase, Undelete};
 use klamm_pb::controller::v1::submit_request::Change;
@@ -38,23 +38,14 @@ const ERASE: &str = "erase";
 const ID: &str = "id";
 const ACCEPT_LOSS: &str = "accept.loss";
 
-pub(crate) fn entries(image: &MetadataImage) -> Result<Vec<Entry>, ApiError> {
-    if !image.has_trash() {
-        let reason = format!(
-            "the cluster has no trash while {DELETION_VERSION} is 0; raise it with `klamm cluster upgrade`"
-        );
-        return Err(ApiError::new(ErrorCode::UnsupportedVersion, reason));
-    }
+pub(crate) fn entries(image: &MetadataImage) -> Vec<Entry> {
     let topics =
         image.trash.topics().map(|trashed| entry(trashed.topic.name.as_str(), describe(image, trashed)));
-    Ok(std::iter::once(entry(RETENTION, image.trash_retention_ms().to_string())).chain(topics).collect())
+    std::iter::once(entry(RETENTION, image.trash_retention_ms().to_string())).chain(topics).collect()
 }
 
 /// What an undelete needs to know about the topic `NAME/ID`, which exists or is deleted.
 pub(crate) fn entries_of_topic(image: &MetadataImage, resource: &str) -> Result<Vec<Entry>, ApiError> {
-    if !image.features.is_finalized_for_0_5() {
-        return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("this needs {DELETION_VERSION} 2")));
-    }
     let topic = resource.split_once('/').and_then(|(name, id)| {
         image
             .live_or_trashed_topic(image.stored_id(id.parse().ok()?))

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use klamm_metadata::{ACL_VERSION, is_network_acl};
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::create_acls_response::AclCreationResult;
 use klamm_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
@@ -46,18 +45,7 @@ fn binding(creation: AclCreation) -> Result<AclBinding, ApiError> {
 }
 
 async fn create(cluster: &Arc<Cluster>, creations: Vec<AclCreation>) -> Vec<Result<(), ApiError>> {
-    // The active controller checks this too, unless it runs an earlier release.
-    let has_networks = cluster.metadata.image().features.level(ACL_VERSION) > 0;
-    let supported = |acl: AclBinding| {
-        if has_networks || !is_network_acl(&acl.entry.stored_key()) {
-            return Ok(acl);
-        }
-        let reason = format!(
-            "CIDR ACLs need the feature {ACL_VERSION}; finalize the upgrade with `klamm cluster upgrade`"
-        );
-        Err(ApiError::new(ErrorCode::UnsupportedVersion, reason))
-    };
-    let acls: Vec<_> = creations.into_iter().map(|creation| binding(creation).and_then(supported)).collect();
+    let acls: Vec<_> = creations.into_iter().map(binding).collect();
     let outcome_of = change_acls(cluster, acls.iter().flatten().collect(), Some("")).await;
     acls.into_iter().map(|acl| outcome_of(&acl?)).collect()
 }
