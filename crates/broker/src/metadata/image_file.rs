@@ -100,10 +100,6 @@ pub(super) struct WrittenImage {
 }
 
 impl WrittenImage {
-    pub(super) fn has_changes(&self) -> bool {
-        self.len > self.snapshot_len
-    }
-
     /// Appends encoded `CommittedEntries`. Returns `None` if the file must be rewritten instead: it is small, would be
     /// more than twice as long as its snapshot, or cannot be written.
     pub(super) fn append(self, fs: &dyn LogFs, changes: Vec<Bytes>) -> Option<Self> {

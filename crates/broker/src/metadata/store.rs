@@ -153,18 +153,10 @@ impl ImageStore {
         }
     }
 
-    /// Writes the newest image now, as one snapshot: earlier releases read nothing else.
+    /// Writes the newest image now.
     pub(crate) async fn close(self: &Arc<Self>) {
-        let rewrite = |store: &Self| {
-            let mut written = store.written.lock();
-            if written.1.take().is_some_and(|file| file.has_changes()) {
-                written.0 = MetadataProvenance::EMPTY;
-            }
-            drop(written);
-            store.write()
-        };
         // On a disk that hangs, the previous copy must do.
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.in_background(rewrite)).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.in_background(Self::write)).await;
     }
 
     /// Writes the newest image, or the changes since the last write, to the first log directory that accepts them.
