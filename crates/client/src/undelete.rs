@@ -10,12 +10,11 @@ mod sentences;
 use std::time::Duration;
 
 use klamm_protocol::ErrorCode;
-use klamm_types::{BrokerId, Release, Timestamp, TopicId};
+use klamm_types::{BrokerId, Timestamp, TopicId};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::{
-    Admin, ClusterVersions, ConfigResource, DeletedTopic, GroupSummary, TrashAdmin, UndeleteRequest,
-    UndoFacts,
+    Admin, ConfigResource, DeletedTopic, GroupSummary, TrashAdmin, UndeleteRequest, UndoFacts,
 };
 use crate::error::{ApiError, ClientError};
 use crate::view::TopicView;
@@ -45,8 +44,6 @@ pub struct Plan {
     pub memberless_groups: Vec<String>,
     /// The brokers that are down, if the request accepts the loss of what only they have.
     pub lost_brokers: Vec<BrokerId>,
-    /// Whether a topic is renamed while a node is known to run a release that cannot protect its clients.
-    pub has_old_nodes: bool,
 }
 
 /// A topic that is back.
@@ -94,9 +91,7 @@ impl Plan {
             lost_brokers.extend(topic.fewest_copies.iter().map(|(broker, _)| *broker));
             lost_brokers.retain(|broker| running.iter().all(|one| one.node_id != broker.0));
         }
-        let renames = interim.is_some() || request.new_name != topic.name;
-        let has_old_nodes = renames && Box::pin(has_old_nodes(admin)).await;
-        Ok(Self { topic, request, facts, groups, interim, memberless_groups, lost_brokers, has_old_nodes })
+        Ok(Self { topic, request, facts, groups, interim, memberless_groups, lost_brokers })
     }
 
     /// Fails as [`apply`](Self::apply) would.
@@ -199,15 +194,6 @@ pub async fn wait_for_leaders(admin: &Admin, name: &str, id: TopicId) -> Result<
 pub async fn find(admin: &Admin, name: &str) -> Result<Option<TopicView>, ClientError> {
     let topics = admin.cluster().metadata(Some(&[name.to_owned()])).await?.topics;
     Ok(topics.iter().find(|topic| topic.error_code == 0).map(TopicView::from_wire))
-}
-
-async fn has_old_nodes(admin: &Admin) -> bool {
-    let Ok(versions) = ClusterVersions::describe(admin).await else { return false };
-    versions
-        .nodes
-        .iter()
-        .filter_map(|node| Release::parse(&node.version))
-        .any(|release| release < Release::V0_6)
 }
 
 /// A free name that begins like `name`, so that the same prefixed ACLs apply.

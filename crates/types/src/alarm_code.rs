@@ -92,8 +92,7 @@ impl AlarmCode {
         self.severity() == AlarmSeverity::Warning && self != Self::DefaultsDiffer
     }
 
-    /// Whether nothing has failed, and it may be what the operator intends. It is shown, but fails no command. The tools of 0.5.0 would fail,
-    /// so they must not see it.
+    /// Whether nothing has failed, and it may be what the operator intends. It is shown, but fails no command.
     pub fn is_notice(self) -> bool {
         matches!(self, Self::ClientThrottled | Self::CertificateExpiring)
     }

@@ -22,8 +22,6 @@ use super::GroupCoordinator;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// A coordinator of 0.5.0 fences its groups, but cannot be asked. They get two heartbeat intervals.
-const OLD_COORDINATOR_WAIT_MS: i64 = 10_000;
 
 /// Knows which undeleted topics may be read. Clones share that.
 #[derive(Clone, Debug)]
@@ -79,9 +77,6 @@ impl GroupCoordinator {
             for (_, partition) in offsets.partitions() {
                 *led.entry(partition.leader.unwrap_or(BrokerId::NONE)).or_default() += 1;
             }
-        }
-        if paused_ms >= OLD_COORDINATOR_WAIT_MS {
-            led.retain(|id, _| !image.cluster.broker(*id).is_some_and(|broker| broker.predates_0_6()));
         }
         let checks: Vec<_> = led.keys().map(|id| self.check_undelete_at(*id, topic, undeletion.at)).collect();
         let topic_name = image.topics.topic(topic).map(|topic| topic.name.as_str());

@@ -64,9 +64,6 @@ impl Plan {
                 brokers.join(", ")
             ));
         }
-        if self.has_old_nodes {
-            warnings.push("Some nodes run a release before 0.6.0, so running consumers may reprocess committed records, and producers may write to the renamed topic. Stop the topic's clients, or finish the rolling upgrade first.".to_owned());
-        }
         let Some(facts) = &self.facts else {
             warnings.push(
                 "Until `klamm cluster upgrade` has raised the features, the positions of groups and removed ACLs do not come back, and retention applies at once."

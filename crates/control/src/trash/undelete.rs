@@ -28,8 +28,6 @@ pub struct Undelete {
     /// Whether a partition may come back without the brokers that are known to have all its records.
     pub accept_loss: bool,
     pub acls: AclPolicy,
-    /// Whether clients see the same id under `new_name`.
-    pub keeps_public_id: bool,
 }
 
 impl Undelete {
@@ -42,7 +40,6 @@ impl Undelete {
             aside_name: None,
             accept_loss: false,
             acls: AclPolicy::Restore,
-            keeps_public_id: false,
         }
     }
 }
@@ -53,7 +50,6 @@ struct Return<'a> {
     name: &'a TopicName,
     if_leaderless: IfLeaderless,
     retention_pause: Option<Timestamp>,
-    keeps_public_id: bool,
 }
 
 impl ReplicationControl<'_> {
@@ -74,8 +70,7 @@ impl ReplicationControl<'_> {
         }
         let if_leaderless = if wanted.accept_loss { IfLeaderless::AcceptLoss } else { IfLeaderless::Refuse };
         let retention_pause = pauses::retention_pause(self.image, trashed, now);
-        let keeps_public_id = wanted.keeps_public_id;
-        let topic = Return { trashed, name, if_leaderless, retention_pause, keeps_public_id };
+        let topic = Return { trashed, name, if_leaderless, retention_pause };
         self.bring_back(&mut draft, &topic, now)?;
         wanted.acls.give(&mut draft, &acls, name);
         note_acl_changes(&mut draft, self.image);
@@ -118,18 +113,12 @@ impl ReplicationControl<'_> {
             return Err(TrashError::NameReserved { name: trashed.topic.name.clone() });
         }
         let retention_pause = self.image.retention_pause(id);
-        let topic = Return {
-            trashed: &trashed,
-            name,
-            if_leaderless: IfLeaderless::Wait,
-            retention_pause,
-            keeps_public_id: false,
-        };
+        let topic = Return { trashed: &trashed, name, if_leaderless: IfLeaderless::Wait, retention_pause };
         self.bring_back(draft, &topic, now)
     }
 
     fn bring_back(&self, draft: &mut Draft, topic: &Return<'_>, now: Timestamp) -> Result<(), TrashError> {
-        let Return { trashed, name, if_leaderless, retention_pause, keeps_public_id } = *topic;
+        let Return { trashed, name, if_leaderless, retention_pause } = *topic;
         let id = trashed.topic.id;
         if let Some(other) = draft.image().topics.topic_like(name) {
             return Err(TrashError::NameTaken { other: other.name.clone() });
@@ -139,7 +128,7 @@ impl ReplicationControl<'_> {
             if is_reserved(draft.image(), id, name) {
                 return Err(TrashError::NameReserved { name: name.clone() });
             }
-            let records = draft.image().records_of_renaming(&trashed.topic, name, keeps_public_id);
+            let records = draft.image().records_of_renaming(&trashed.topic, name);
             records.into_iter().for_each(|record| draft.push(record));
         }
         for (key, value) in trashed.settings.iter() {

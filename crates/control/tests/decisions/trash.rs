@@ -133,46 +133,25 @@ fn a_new_topic_has_a_higher_leader_epoch_than_its_namesake_in_the_trash() {
 }
 
 #[test]
-fn a_public_id_has_one_name_once_all_brokers_are_upgraded() {
+fn a_public_id_has_one_name() {
     let (mut cluster, topic) = cluster();
-    let rename = |cluster: &mut Cluster, old: &str, new: &str, keeps_public_id| {
+    let rename = |cluster: &mut Cluster, old: &str, new: &str| {
         delete(cluster, &[topic], None);
-        let wanted = Undelete {
-            new_name: name(new),
-            accept_loss: true,
-            keeps_public_id,
-            ..Undelete::of(topic, name(old))
-        };
+        let wanted = Undelete { new_name: name(new), accept_loss: true, ..Undelete::of(topic, name(old)) };
         let result = cluster.replication().undelete_topic(&wanted, NOON).unwrap();
         cluster.commit(result);
-        (cluster.image.public_id(topic), cluster.image.is_renamed_with_same_id(topic))
+        cluster.image.public_id(topic)
     };
-    run_release(&mut cluster, "0.5.0");
-    assert_eq!(rename(&mut cluster, "t", "t", false), (topic, false));
-    assert_eq!(rename(&mut cluster, "t", "u", false), (topic, true));
-    run_release(&mut cluster, "0.6.0");
-    assert_eq!(cluster.image.public_id(topic), topic, "an upgrade changes no id");
-    assert_eq!(rename(&mut cluster, "u", "v", true), (topic, true));
+    assert_eq!(rename(&mut cluster, "t", "t"), topic);
+    commit(&mut cluster, ClusterStateKey::Renamed.record(topic, Some("true".to_owned())));
+    assert_eq!(cluster.image.public_id(topic), topic, "what 0.5.0 has stored keeps the id");
 
-    let (public, _) = rename(&mut cluster, "v", "w", false);
+    let public = rename(&mut cluster, "t", "u");
     let found = [public, topic].map(|id| cluster.image.topic_by_public_id(id).map(|found| found.id));
     assert_eq!(found, [Some(topic), None]);
-    assert_eq!(rename(&mut cluster, "w", "v", false), (topic, false));
-    assert_eq!(rename(&mut cluster, "v", "w", false), (public, false));
-    run_release(&mut cluster, "0.5.0");
-    assert_eq!(cluster.image.public_id(topic), topic, "all brokers show the same id during a downgrade");
     assert_eq!(cluster.image.stored_id(public), topic);
-}
-
-/// Registers all brokers again with this release.
-fn run_release(cluster: &mut Cluster, release: &str) {
-    for broker in cluster.image.clone().cluster.brokers() {
-        let mut broker = BrokerRegistration::clone(broker);
-        broker.epoch.0 += 1_000;
-        broker.features =
-            vec![FeatureRange { name: format!("klamm.release.{release}"), level_min: 0, level_max: 0 }];
-        commit(cluster, MetadataRecord::BrokerRegistered(broker));
-    }
+    assert_eq!(rename(&mut cluster, "u", "t"), topic);
+    assert_eq!(rename(&mut cluster, "t", "u"), public);
 }
 
 #[test]

@@ -34,7 +34,6 @@ fn decide(
                 new_name: topic_name(&undelete.new_name)?,
                 aside_name: aside_name.map(topic_name).transpose()?,
                 accept_loss: undelete.accept_loss,
-                keeps_public_id: undelete.keeps_public_id,
                 acls: match (undelete.is_restricted, undelete.keeps_acls) {
                     (true, _) => AclPolicy::Restricted,
                     (false, true) => AclPolicy::Keep,

@@ -1,7 +1,5 @@
 //! The one table of behaviour that depends on the client's software name (KIP-511).
 
-use klamm_types::Release;
-
 /// Something that only some clients do, and that a handler has to know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Quirk {
@@ -11,9 +9,6 @@ pub(crate) enum Quirk {
     RejoinsWithOldMetadata,
     KeepsPositionsWhenFenced,
     RejoinsInBackground,
-    ExpectsSameIdAfterRename,
-    KeepsOneNamePerId,
-    FailsOnNotices,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,8 +18,6 @@ enum Library {
     Librdkafka,
     KafkaPython,
     FranzGo,
-    /// Our command line and console up to 0.5.0.
-    OldKlamm,
     /// aiokafka, kafkajs, and Java before 2.4.
     Unnamed,
     Other,
@@ -32,7 +25,7 @@ enum Library {
 
 impl Quirk {
     const fn libraries(self) -> &'static [Library] {
-        use Library::{FranzGo, Java, KafkaPython, Librdkafka, OldKlamm, Unnamed};
+        use Library::{FranzGo, Java, KafkaPython, Librdkafka, Unnamed};
         match self {
             // After MESSAGE_TOO_LARGE they resend the same sequences in smaller batches, so later batches wait for
             // those. librdkafka gives the batch up, and must learn of the gap at once.
@@ -52,23 +45,15 @@ impl Quirk {
             // With the consumer protocol it rejoins while the application still processes a batch, and then commits
             // that batch. Its next `poll` fetches the offsets, with the member id.
             Self::RejoinsInBackground => &[Java],
-            // `topic undelete --as` waits until the new name has the deleted topic's id, so the topic keeps that id.
-            Self::ExpectsSameIdAfterRename => &[OldKlamm],
-            // If a rename by 0.5.0 has kept the id, it takes records fetched by that id for those of the old name, and
-            // drops them or aborts. So it fetches by name while such a topic exists.
-            Self::KeepsOneNamePerId => &[Librdkafka],
-            // `why` exits with 1 for any alarm, so it gets none that fails no command of this release.
-            Self::FailsOnNotices => &[OldKlamm],
         }
     }
 
-    pub(super) fn applies_to(self, name: Option<&str>, version: Option<&str>) -> bool {
+    pub(super) fn applies_to(self, name: Option<&str>, _version: Option<&str>) -> bool {
         let library = match name {
             None => Library::Unnamed,
             Some("apache-kafka-java") => Library::Java,
             Some("kafka-python") => Library::KafkaPython,
             Some("kgo") => Library::FranzGo,
-            Some("klamm") if version.and_then(Release::parse) < Some(Release::V0_6) => Library::OldKlamm,
             Some(name) if name.contains("rdkafka") || name.starts_with("confluent-kafka-") => {
                 Library::Librdkafka
             }
@@ -91,11 +76,5 @@ mod tests {
         for name in [Some("kafkajs"), None] {
             assert!(!Quirk::RetriesEndTxn.applies_to(name, None), "{name:?}");
         }
-    }
-
-    #[test]
-    fn only_our_older_tools_expect_the_same_id() {
-        let expects = |version| Quirk::ExpectsSameIdAfterRename.applies_to(Some("klamm"), Some(version));
-        assert_eq!(["0.4.0", "0.5.0", env!("CARGO_PKG_VERSION")].map(expects), [true, true, false]);
     }
 }

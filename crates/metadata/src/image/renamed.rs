@@ -3,16 +3,13 @@
 //! Logs, objects and coordinators use a topic's *stored id*, which never changes. Clients use its *public id*, which
 //! changes with its name, so to them a rename is a deletion and a creation. The two are equal for all other topics.
 //!
-//! The public id is the value of [`ClusterStateKey::Renamed`]. Release 0.5.0 only checks whether that key exists.
+//! The public id is the value of [`ClusterStateKey::Renamed`]. Release 0.5.0 stored `true` there, and kept the id.
 
 use std::sync::Arc;
 
-use klamm_types::{Release, TopicId, TopicName};
+use klamm_types::{TopicId, TopicName};
 
-use crate::{BrokerRegistration, ClusterStateKey, ConfigResource, MetadataImage, MetadataRecord, TopicImage};
-
-/// The value for a topic that was renamed without getting a new id.
-const SAME_ID: &str = "true";
+use crate::{ClusterStateKey, ConfigResource, MetadataImage, MetadataRecord, TopicImage};
 
 impl MetadataImage {
     /// The id by which clients know the topic with this stored id.
@@ -39,35 +36,16 @@ impl MetadataImage {
         self.renaming(stored).is_some() && self.assigned_public_id(stored).is_none()
     }
 
-    /// Whether such a topic exists outside the trash.
-    pub fn has_topic_renamed_with_same_id(&self) -> bool {
-        self.renamed_topics().any(|id| self.topics.topic(id).is_some() && self.is_renamed_with_same_id(id))
-    }
-
     /// The records that note the new name of `topic`, and forget the topics that are erased.
-    pub fn records_of_renaming(
-        &self,
-        topic: &TopicImage,
-        name: &TopicName,
-        keeps_public_id: bool,
-    ) -> Vec<MetadataRecord> {
-        let public = match self.supports_public_ids() && !keeps_public_id {
-            true => Some(self.public_id(topic.id).renamed(topic.name.as_str(), name.as_str())),
-            false => self.assigned_public_id(topic.id),
-        };
-        let value = public.map_or_else(|| SAME_ID.to_owned(), |id| id.to_string());
+    pub fn records_of_renaming(&self, topic: &TopicImage, name: &TopicName) -> Vec<MetadataRecord> {
+        let value = self.public_id(topic.id).renamed(topic.name.as_str(), name.as_str()).to_string();
         let record = |topic: TopicId, value| ClusterStateKey::Renamed.record(topic, value);
         let erased = self.renamed_topics().filter(|id| self.live_or_trashed_topic(*id).is_none());
         erased.map(|id| record(id, None)).chain([record(topic.id, Some(value))]).collect()
     }
 
     fn assigned_public_id(&self, stored: TopicId) -> Option<TopicId> {
-        self.renaming(stored)?.parse().ok().filter(|_| self.supports_public_ids())
-    }
-
-    /// All brokers must show the same id, and older ones show the stored id.
-    fn supports_public_ids(&self) -> bool {
-        !self.cluster.brokers().any(|broker| broker.predates_0_6())
+        self.renaming(stored)?.parse().ok()
     }
 
     fn renaming(&self, stored: TopicId) -> Option<&str> {
@@ -78,13 +56,5 @@ impl MetadataImage {
 
     fn renamed_topics(&self) -> impl Iterator<Item = TopicId> {
         self.configs.state_names(ClusterStateKey::Renamed).filter_map(|name| name.parse().ok())
-    }
-}
-
-impl BrokerRegistration {
-    /// Whether the broker runs 0.5.0 or older, which has no public ids and does not pause reads after an undelete.
-    pub fn predates_0_6(&self) -> bool {
-        let release = Release::from_features(self.features.iter().map(|feature| feature.name.as_str()));
-        release.is_some_and(|release| release < Release::V0_6)
     }
 }

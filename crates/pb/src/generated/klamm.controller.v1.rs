@@ -767,9 +767,6 @@ pub mod change_trash {
         /// Whether the user may not change ACLs.
         #[prost(bool, tag = "6")]
         pub is_restricted: bool,
-        /// Whether clients see the same topic id under new_name. The tools of 0.5.0 wait for that id.
-        #[prost(bool, tag = "7")]
-        pub keeps_public_id: bool,
     }
     /// Also deletes a topic that exists, past the trash.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

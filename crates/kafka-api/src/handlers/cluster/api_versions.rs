@@ -12,7 +12,7 @@ use klamm_protocol::{
     ApiKey, ApiMessage, EncodeError, Encoded, VersionRange, Writer, encode_response_header,
 };
 
-use crate::dispatch::context::{ClientSoftware, RequestContext};
+use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{ApiTable, ApiTableBuilder, Handler, PendingResponse, Response};
 use crate::errors::{ApiVersionsError, TableError};
 
@@ -56,11 +56,6 @@ pub trait FeatureSource: Send + Sync {
     /// node's identity accepts every request.
     fn is_node(&self, _cluster_id: &str, _node_id: i32) -> bool {
         true
-    }
-
-    /// The newest version of Fetch that `client` can use, if that is not the newest.
-    fn fetch_version_max(&self, _client: &ClientSoftware) -> Option<i16> {
-        None
     }
 }
 
@@ -144,12 +139,7 @@ impl Handler for ApiVersionsHandler {
         let response = match self.check(context.version, &request) {
             Ok(()) => {
                 context.software.set(&request.client_software_name, &request.client_software_version);
-                let mut response = self.response(context.version);
-                for api in response.api_keys.iter_mut().filter(|api| api.api_key == ApiKey::Fetch.code()) {
-                    api.max_version =
-                        self.features.fetch_version_max(&context.software).unwrap_or(api.max_version);
-                }
-                response
+                self.response(context.version)
             }
             Err(rejection) => {
                 ApiVersionsResponse { error_code: rejection.code() as i16, ..ApiVersionsResponse::default() }

@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use klamm_metadata::{FeatureRange, shown_level};
 
-use crate::dispatch::context::ClientSoftware;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::api_versions::{FeatureSource, Features, FinalizedFeature, SupportedFeature};
-use crate::handlers::records::fetch;
 
 /// A feature of Kafka that is always at level 1 here. It has no record, and brokers do not register it.
 pub(super) struct FixedFeature {
@@ -70,10 +68,6 @@ impl FeatureSource for ClusterFeatures {
 
     fn is_node(&self, cluster_id: &str, node_id: i32) -> bool {
         *cluster_id == *self.cluster.cluster_id && node_id == self.cluster.broker.0
-    }
-
-    fn fetch_version_max(&self, client: &ClientSoftware) -> Option<i16> {
-        fetch::version_max(&self.cluster.metadata.image(), client)
     }
 }
 

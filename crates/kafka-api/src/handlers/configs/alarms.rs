@@ -5,11 +5,8 @@
 use std::collections::BTreeMap;
 
 use klamm_broker::Broker;
-use klamm_protocol::PrivateResource;
 use klamm_protocol::alarms::encode_fields;
-use klamm_protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResult,
-};
+use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use klamm_types::{Alarm, AlarmCode, AlarmFilter, Timestamp};
 
 /// How many alarms with one code are listed. One more entry counts the others.
@@ -39,13 +36,6 @@ impl Alarms for Broker {
 impl Alarms for Vec<Alarm> {
     fn active(&self) -> Vec<Alarm> {
         self.clone()
-    }
-}
-
-/// Removes the [notices](AlarmCode::is_notice), if `result` has alarms.
-pub(crate) fn remove_notices(result: &mut DescribeConfigsResult) {
-    if result.resource_type == PrivateResource::Alarms.code() {
-        result.configs.retain(|entry| !AlarmCode::from_name(&entry.name).is_some_and(AlarmCode::is_notice));
     }
 }
 

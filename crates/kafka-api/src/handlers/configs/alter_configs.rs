@@ -29,7 +29,7 @@ impl Handler for AlterConfigsHandler {
 
     fn handle(
         &self,
-        context: RequestContext,
+        _: RequestContext,
         request: AlterConfigsRequest,
     ) -> PendingResponse<AlterConfigsResponse> {
         let changes = self.changes.clone();
@@ -45,7 +45,7 @@ impl Handler for AlterConfigsHandler {
         });
         let wanted: Vec<_> = wanted.collect();
         PendingResponse::later(async move {
-            let outcomes = changes.apply(wanted, request.validate_only, &context.software).await.into_iter();
+            let outcomes = changes.apply(wanted, request.validate_only).await.into_iter();
             let responses = outcomes.map(|(resource_type, resource_name, result)| {
                 let (error_code, error_message) = code_and_message(result);
                 AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }

@@ -22,7 +22,6 @@ use klamm_protocol::{ErrorCode, PrivateResource};
 use klamm_types::TopicName;
 
 use crate::client_metrics::subscriptions;
-use crate::dispatch::context::ClientSoftware;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::configs::log_levels::LogLevels;
@@ -104,7 +103,6 @@ impl ConfigChanges {
         &self,
         changes: Vec<ResourceChange>,
         validate_only: bool,
-        software: &ClientSoftware,
     ) -> Vec<ChangeOutcome> {
         let mut times = BTreeMap::<_, usize>::new();
         for change in &changes {
@@ -121,7 +119,7 @@ impl ConfigChanges {
                 continue;
             }
             if kind == PrivateResource::Trash.code() && !change.replace_all && times == 1 {
-                outcomes.push((kind, name, self.change_trash(&change, validate_only, software).await));
+                outcomes.push((kind, name, self.change_trash(&change, validate_only).await));
                 continue;
             }
             if kind == PrivateResource::StrayLogs.code() && times == 1 {
@@ -257,16 +255,10 @@ impl ConfigChanges {
         }))
     }
 
-    async fn change_trash(
-        &self,
-        change: &ResourceChange,
-        validate_only: bool,
-        software: &ClientSoftware,
-    ) -> Result<(), ApiError> {
+    async fn change_trash(&self, change: &ResourceChange, validate_only: bool) -> Result<(), ApiError> {
         let entries = change.operations.iter();
         let entries = entries.map(|one| (one.key.as_str(), one.value.as_deref().filter(|_| one.kind == SET)));
-        let decoded =
-            trash::decode(&self.cluster.metadata.image(), &change.name, entries, validate_only, software)?;
+        let decoded = trash::decode(&self.cluster.metadata.image(), &change.name, entries, validate_only)?;
         trash::apply(&self.cluster, decoded, TIMEOUT).await
     }
 

@@ -20,7 +20,6 @@ use klamm_protocol::{ErrorCode, PrivateResource, VersionRange};
 use klamm_types::TopicName;
 
 use crate::dispatch::context::RequestContext;
-use crate::dispatch::quirks::Quirk;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::ApiError;
@@ -323,13 +322,7 @@ impl Handler for DescribeConfigsHandler {
         };
         let mut resources = request.resources;
         self.describe_slow(&mut resources).unwrap_or_else(|| {
-            let mut results = self.results(&view, resources, detail, context.version);
-            if let Response::Message(response) = &mut results
-                && context.software.has(Quirk::FailsOnNotices)
-            {
-                response.results.iter_mut().for_each(alarms::remove_notices);
-            }
-            PendingResponse::ready(results)
+            PendingResponse::ready(self.results(&view, resources, detail, context.version))
         })
     }
 }

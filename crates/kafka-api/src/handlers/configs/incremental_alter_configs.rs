@@ -28,7 +28,7 @@ impl Handler for IncrementalAlterConfigsHandler {
 
     fn handle(
         &self,
-        context: RequestContext,
+        _: RequestContext,
         request: IncrementalAlterConfigsRequest,
     ) -> PendingResponse<IncrementalAlterConfigsResponse> {
         let changes = self.changes.clone();
@@ -48,7 +48,7 @@ impl Handler for IncrementalAlterConfigsHandler {
         });
         let wanted: Vec<_> = wanted.collect();
         PendingResponse::later(async move {
-            let outcomes = changes.apply(wanted, request.validate_only, &context.software).await.into_iter();
+            let outcomes = changes.apply(wanted, request.validate_only).await.into_iter();
             let responses = outcomes.map(|(resource_type, resource_name, result)| {
                 let (error_code, error_message) = code_and_message(result);
                 AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }

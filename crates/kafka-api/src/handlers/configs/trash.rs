@@ -20,8 +20,6 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
 use klamm_types::TopicId;
 
-use crate::dispatch::context::ClientSoftware;
-use crate::dispatch::quirks::Quirk;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, submit};
 
@@ -91,7 +89,6 @@ pub(crate) fn decode<'a>(
     name: &str,
     entries: impl Iterator<Item = (&'a str, Option<&'a str>)>,
     validate_only: bool,
-    software: &ClientSoftware,
 ) -> Result<ChangeTrash, ApiError> {
     let invalid = || {
         let reason = format!("a change of the trash has the entry {ID}, and either {UNDELETE} or {ERASE}");
@@ -100,8 +97,7 @@ pub(crate) fn decode<'a>(
     let mut id = None;
     let mut new_name = None;
     let mut erases = false;
-    let keeps_public_id = software.has(Quirk::ExpectsSameIdAfterRename);
-    let mut undelete = Undelete { keeps_public_id, ..Undelete::default() };
+    let mut undelete = Undelete::default();
     for entry in entries {
         match entry {
             (ID, Some(value)) if id.is_none() => id = Some(value.parse::<TopicId>().map_err(|_| invalid())?),

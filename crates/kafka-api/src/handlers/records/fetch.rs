@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::partition::{ReadFrom, ReadIsolation};
-use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::fetch_request::FetchTopic;
 use klamm_protocol::messages::fetch_response::PartitionData;
 use klamm_protocol::messages::{FetchRequest, FetchResponse};
@@ -28,8 +27,7 @@ use klamm_protocol::{ErrorCode, Records, VersionRange};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use crate::dispatch::context::{ClientSoftware, RequestContext};
-use crate::dispatch::quirks::Quirk;
+use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::records::data_plane::DataPlane;
 use crate::handlers::records::fetch::sessions::{PartitionFetch, PartitionKey, SessionRequest, TopicKey};
@@ -76,21 +74,12 @@ impl FetchHandler {
     }
 }
 
-/// The newest version for a client that must fetch by name.
-pub(crate) fn version_max(image: &MetadataImage, client: &ClientSoftware) -> Option<i16> {
-    (image.has_topic_renamed_with_same_id() && client.has(Quirk::KeepsOneNamePerId))
-        .then_some(BY_ID_SINCE - 1)
-}
-
 impl Handler for FetchHandler {
     type Request = FetchRequest;
 
     const VERSIONS: VersionRange = FetchRequest::VERSIONS;
 
     fn handle(&self, context: RequestContext, request: FetchRequest) -> PendingResponse<FetchResponse> {
-        if version_max(&self.plane.image(), &context.software).is_some_and(|max| context.version > max) {
-            return PendingResponse::ready(Response::CloseConnection);
-        }
         let asked = match Asked::new(&context, request) {
             Ok(asked) => asked,
             Err(rejected) => return PendingResponse::ready(Response::Message(rejected)),

@@ -18,22 +18,6 @@ async fn a_topic_that_0_5_has_renamed_names_no_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_rename_by_0_5_makes_librdkafka_fetch_by_name() {
-    let test = TestBroker::new().await;
-    let limits = || {
-        ["librdkafka", "apache-kafka-java"].map(|name| {
-            let client = ClientSoftware::default();
-            client.set(name, "1");
-            version_max(&test.plane.image(), &client)
-        })
-    };
-    test.change_public_id().await;
-    assert_eq!(limits(), [None, None]);
-    test.learn(&[ClusterStateKey::Renamed.record(topic_id(1), Some("true".to_owned()))]).await;
-    assert_eq!(limits(), [Some(12), None]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_renamed_topic_is_read_only_by_its_new_id() {
     let test = TestBroker::new().await;
     append(&test, 0, &["a"]).await;
