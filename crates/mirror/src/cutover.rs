@@ -9,7 +9,6 @@ use klamm_types::{MirrorKey, TopicName};
 
 use crate::catalog::Pair;
 use crate::mirror::{Mirror, MirrorError};
-use crate::record::unless_unsupported;
 
 fn fact(topic: &TopicName) -> String {
     format!("{}{topic}", MirrorKey::CUTOVER_FACTS)
@@ -22,7 +21,7 @@ pub(crate) async fn record(
     pairs: &[Arc<Pair>],
 ) -> Result<(), MirrorError> {
     let facts = pairs.iter().map(|pair| (fact(&pair.name), Some(pair.source_id().to_string()))).collect();
-    unless_unsupported(mirror.copies().set_facts(source_cluster, &facts).await).map_err(MirrorError::Target)
+    mirror.copies().set_facts(source_cluster, &facts).await.map(drop).map_err(MirrorError::Target)
 }
 
 pub(crate) async fn forget(

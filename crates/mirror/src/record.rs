@@ -1,7 +1,7 @@
 //! The writes to the cluster's record of its mirrors that several commands share.
 
 use klamm_client::mirror::{MirrorAdmin, MirrorRecord, MirrorState, MirrorStop, MirrorTopic};
-use klamm_client::{Admin, ApiError, ClientError, Isolation, OffsetSpec};
+use klamm_client::{Admin, ClientError, Isolation, OffsetSpec};
 use klamm_protocol::ErrorCode;
 use klamm_types::{PartitionId, TopicPartition};
 
@@ -41,17 +41,5 @@ pub(crate) async fn note_stops(target: &Admin, topics: &[MirrorTopic]) -> Result
             *known = known.filter(|known| known.end > stop.end).or(Some(stop));
         }
     });
-    unless_unsupported(written.await)
-}
-
-/// Nodes of release 0.4.0 keep no record, which must not prevent a stop during an upgrade.
-pub(crate) fn unless_unsupported<T>(written: Result<T, ClientError>) -> Result<(), ClientError> {
-    match written {
-        Ok(_)
-        | Err(ClientError::Api(ApiError {
-            code: ErrorCode::InvalidConfig | ErrorCode::InvalidRequest,
-            ..
-        })) => Ok(()),
-        Err(error) => Err(error),
-    }
+    written.await.map(drop)
 }

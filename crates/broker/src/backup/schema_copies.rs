@@ -75,9 +75,7 @@ impl SchemaCopies {
             return Some(self.replicas.partition(key.topic, key.partition).ok()?.log().log_end_offset());
         }
         let response = compaction_watch::ask(&self.peers, leader, &[key]).await?;
-        // A broker of 0.3.0 reports only its high watermark.
-        let high_watermark = response.stable.first().map(|stable| stable.high_watermark);
-        let end = response.log_end_offsets.first().copied().or(high_watermark)?;
+        let end = *response.log_end_offsets.first()?;
         (end >= 0).then_some(Offset(end))
     }
 }

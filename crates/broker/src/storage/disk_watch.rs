@@ -11,7 +11,7 @@ use klamm_log::BURST_BYTES_MIN;
 use klamm_pb::replication::v1 as pb;
 use klamm_replica::{DiskHealth, LogsSample, PeerDisks};
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
-use klamm_rpc::{Deadline, RpcError, TrafficClass};
+use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::BrokerId;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -142,14 +142,8 @@ impl DiskWatch {
         // A disk cannot block the thread that runs this connection.
         let channel = channels.channel(&self.brokers.address(broker)?, TrafficClass::Liveness).ok()?;
         let mut client = ReplicationClient::new(channel);
-        match Deadline::after(COMPARISON_TIMEOUT).run(client.measure_disks(request)).await {
-            Ok(pb::MeasureDisksResponse { sync_micros, carried_rate }) => {
-                Some(PeerDisks { sync_micros, carried_rate })
-            }
-            // A broker of an older version demotes none of its disks, so it can always take over.
-            Err(RpcError::Unsupported { .. }) => Some(PeerDisks { sync_micros: 0, carried_rate: None }),
-            Err(_) => None,
-        }
+        let response = Deadline::after(COMPARISON_TIMEOUT).run(client.measure_disks(request)).await.ok()?;
+        Some(PeerDisks { sync_micros: response.sync_micros, carried_rate: response.carried_rate })
     }
 
     /// Asks for the whole broker to be fenced while a demoted disk blocks threads that all partitions need.

@@ -10,7 +10,7 @@ use klamm_pb::replication::v1 as pb;
 use klamm_pb::replication::v1::LogCondition;
 use klamm_pb::replication::v1::read_range_response::Outcome;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
-use klamm_rpc::{Deadline, RpcError, TrafficClass};
+use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -59,7 +59,6 @@ impl ReplicaCalls {
         let deadline = Deadline::after(CHECK_TIMEOUT);
         match deadline.run(ReplicationClient::new(channel).check_logs(deadline.request(request))).await {
             Ok(response) => response.conditions().collect(),
-            Err(RpcError::Unsupported { .. }) => vec![LogCondition::Unspecified; partitions.len()],
             Err(error) => {
                 tracing::debug!(%broker, %error, "cannot check the logs of another broker");
                 Vec::new()
