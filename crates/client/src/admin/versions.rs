@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::future::join_all;
 use klamm_pb::controller::v1::NodeVersion;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -12,7 +11,6 @@ use klamm_protocol::{ErrorCode, PrivateResource};
 use klamm_types::{BrokerId, Release};
 use prost::Message as _;
 
-use super::lifecycle::api_versions;
 use super::{Admin, BrokerDescription, QuorumDescription};
 use crate::error::{ApiError, ClientError};
 
@@ -24,7 +22,7 @@ pub struct ClusterVersions {
 }
 
 impl ClusterVersions {
-    /// Any broker of 0.6.0 or later knows all nodes. Without one, only active brokers have a version.
+    /// Any active broker knows all nodes.
     pub async fn describe(admin: &Admin) -> Result<Self, ClientError> {
         let brokers = admin.describe_cluster().await?.brokers;
         let mut failure = None;
@@ -37,7 +35,7 @@ impl ClusterVersions {
         }
         match failure {
             Some(error) => Err(error),
-            None => Ok(Self { nodes: Box::pin(ask_older_brokers(admin, &brokers)).await? }),
+            None => Ok(Self { nodes: Box::pin(without_versions(admin, &brokers)).await? }),
         }
     }
 
@@ -98,14 +96,15 @@ async fn ask_broker(admin: &Admin, broker: BrokerId) -> Result<Option<Vec<NodeVe
     Ok(Some(nodes.collect::<Option<_>>().ok_or_else(malformed)?))
 }
 
-async fn ask_older_brokers(
+/// The nodes of a cluster that does not tell their versions, such as Apache Kafka.
+async fn without_versions(
     admin: &Admin,
     brokers: &[BrokerDescription],
 ) -> Result<Vec<NodeVersion>, ClientError> {
     let mut nodes = BTreeMap::new();
-    for node in join_all(brokers.iter().map(|broker| ask_older_broker(admin, broker))).await {
-        let node = node?;
-        nodes.insert(node.node_id, node);
+    for broker in brokers {
+        let (node_id, is_active) = (broker.id.0, !broker.is_fenced);
+        nodes.insert(node_id, NodeVersion { node_id, is_broker: true, is_active, ..NodeVersion::default() });
     }
     let quorum = QuorumDescription::survey(admin).await?;
     for voter in &quorum.voters {
@@ -114,16 +113,6 @@ async fn ask_older_brokers(
         nodes.entry(voter.id.0).or_insert(dedicated).is_controller = true;
     }
     Ok(nodes.into_values().collect())
-}
-
-async fn ask_older_broker(admin: &Admin, broker: &BrokerDescription) -> Result<NodeVersion, ClientError> {
-    let is_active = !broker.is_fenced;
-    let features =
-        if is_active { api_versions(admin, broker.id).await?.supported_features } else { Vec::new() };
-    // Apache Kafka has all other features too.
-    let own = features.iter().map(|feature| feature.name.as_str()).filter(|name| name.starts_with("klamm."));
-    let version = Release::from_features(own).map(|release| release.to_string()).unwrap_or_default();
-    Ok(NodeVersion { node_id: broker.id.0, is_broker: true, is_controller: false, is_active, version })
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klamm_metadata::{BrokerRegistration, MetadataImage};
 use klamm_rpc::{NodeAddress, ProbeOutcome, jittered, probe_node};
-use klamm_types::{Backoff, Release};
+use klamm_types::Backoff;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -29,7 +29,7 @@ impl Paths {
         !self.indirect.lock().contains(address)
     }
 
-    /// Probes a controller once. One that closes the connection may run an older release.
+    /// Probes a controller once.
     pub(crate) async fn check(&self, address: &NodeAddress) {
         match probe_node(address, PATIENCE).await {
             ProbeOutcome::Answered { is_direct, .. } => self.set(address, is_direct),
@@ -57,7 +57,7 @@ impl Paths {
         while committed.changed().await.is_ok() {
             let image = committed.borrow_and_update().clone();
             let mut before = std::mem::take(&mut checks);
-            for broker in image.cluster.brokers().filter(|broker| !broker.fenced && knows_probes(broker)) {
+            for broker in image.cluster.brokers().filter(|broker| !broker.fenced) {
                 let check = before.remove(&broker.epoch).unwrap_or_else(|| {
                     let stop = CancellationToken::new();
                     let checking = self.clone().check_broker(addresses_of(broker, listener.as_deref()));
@@ -88,10 +88,6 @@ impl Paths {
             tokio::time::sleep(pauses.next_pause()).await;
         }
     }
-}
-
-fn knows_probes(broker: &BrokerRegistration) -> bool {
-    Release::from_features(broker.features.iter().map(|feature| feature.name.as_str())) >= Some(Release::V0_6)
 }
 
 /// The address that other brokers use, or all if that is unknown. The address for clients may lead elsewhere from here:

@@ -20,6 +20,7 @@ pub enum MissingUpgradeStep {
     NotFinalized,
 }
 
+/// Releases before 0.6.0 do not name themselves.
 fn is_too_old(release: Option<Release>) -> bool {
     release.is_none_or(|release| release < Release::V0_6)
 }

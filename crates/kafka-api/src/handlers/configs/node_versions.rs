@@ -56,13 +56,12 @@ pub(crate) async fn describe(cluster: &Cluster, resource: DescribeConfigsResourc
 }
 
 fn registered(broker: &BrokerRegistration) -> NodeVersion {
-    let release = Release::from_features(broker.features.iter().map(|feature| feature.name.as_str()));
     NodeVersion {
         node_id: broker.id.0,
         is_broker: true,
         is_controller: false,
         is_active: !broker.fenced,
-        version: release.map(|release| release.to_string()).unwrap_or_default(),
+        version: broker.release().map(|release| release.to_string()).unwrap_or_default(),
     }
 }
 
