@@ -6,7 +6,7 @@ use klamm_metadata::{
 };
 
 /// Whether `metadata.version` is high enough to store goals and [`PlannerFlags`].
-pub fn is_available(image: &MetadataImage) -> bool {
+pub(crate) fn is_available(image: &MetadataImage) -> bool {
     image.features.level(METADATA_VERSION) >= PLANNER_LEVEL
 }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
 use klamm_metadata::{
-    BrokerRegistration, DirectoryId, Endpoint, IncarnationId, MetadataRecord, PartitionRegistration,
-    SecurityProtocol,
+    BrokerRegistration, DirectoryId, Endpoint, IncarnationId, METADATA_VERSION, MetadataRecord,
+    PartitionRegistration, SecurityProtocol,
 };
 use klamm_rpc::{ChannelPool, KnownQuorum};
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, PartitionId, TopicId, TopicName};

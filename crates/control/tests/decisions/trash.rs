@@ -244,7 +244,7 @@ fn without_a_grace_or_the_feature_a_deletion_is_final() {
         kind: FeatureUpdateKind::UnsafeDowngrade,
     };
     let lowered = FeatureControl::new(&cluster.image, &cluster.config).update_features(&[lower]);
-    assert_eq!(lowered.err(), Some(FeatureError::DeletionDowngrade));
+    assert!(matches!(lowered, Err(FeatureError::Irreversible { .. })));
 
     for mut cluster in [cluster, Cluster::new(3)] {
         let id = cluster.topic("t", 1, &[&[1]]);

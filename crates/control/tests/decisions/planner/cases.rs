@@ -1,8 +1,8 @@
 //! One situation at a time. Many are bugs of Cruise Control (CC), Redpanda (RP) and Kafka.
 
 use klamm_control::planner::{LoadReport, Obstacle, Planner, Wait};
-use klamm_control::{ConfigError, NewTopic, Reassignment, Voters};
-use klamm_metadata::{ConfigResource, Goal, METADATA_VERSION, MetadataRecord, MoveReason, NodeGoal};
+use klamm_control::{NewTopic, Reassignment, Voters};
+use klamm_metadata::{ConfigResource, Goal, MoveReason, NodeGoal};
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 
 use super::world::{GIB, World, copies, ids, spread};

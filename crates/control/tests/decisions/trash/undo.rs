@@ -39,7 +39,6 @@ fn one_entry_puts_the_new_topic_aside_and_gives_the_old_one_higher_epochs() {
     let onto_itself = Undelete { aside_name: Some(name("t")), ..swap(old) };
     assert_eq!(apply(&mut cluster, &onto_itself, NOON), Err(TrashError::NameTaken { other: name("t") }));
 
-    run_release(&mut cluster, "0.6.0");
     let entries = cluster.log.len();
     apply(&mut cluster, &swap(old), NOON).unwrap();
     assert_eq!(cluster.log.len(), entries + 1);

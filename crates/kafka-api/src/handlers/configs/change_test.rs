@@ -39,8 +39,7 @@ fn apply(
 ) -> Vec<(i8, String, i16)> {
     let all = ConfigChanges::new(test.cluster(), test.loggers(), test.key_stores());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let outcomes =
-        runtime.block_on(all.apply(changes, validate_only, &ClientSoftware::default())).into_iter();
+    let outcomes = runtime.block_on(all.apply(changes, validate_only)).into_iter();
     outcomes
         .map(|(kind, name, result)| {
             (kind, name, crate::handlers::cluster::controller_request::code_and_message(result).0)
