@@ -104,6 +104,7 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
 fn run_node(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     let mut checked = CheckedSettings::read(sources)?;
     let links = Arc::new(checked.secure()?);
+    checked.check_directories()?;
     let tier = if checked.config.roles.broker { checked.open_tier()? } else { None };
     let CheckedSettings { loaded, config, derived, levels } = checked;
     let telemetry = Arc::new(Telemetry::start(config.log_format, levels));
