@@ -1,5 +1,7 @@
 //! Decodes the records that `topic consume` prints. What cannot be decoded is printed as it is.
 
+use std::sync::Arc;
+
 use klamm_client::{Cluster, ConsumedRecord};
 use klamm_registry::client::{Decoders, RegistryAddress, RegistryClient, Undecoded, find_registry};
 use klamm_schema::{Dates, Framed, RecordPart, SchemaId, decimal_warning};
@@ -10,6 +12,7 @@ use crate::process::{WarningLimit, say};
 #[derive(Debug)]
 pub(crate) struct Decoded {
     pub(crate) schema: SchemaId,
+    pub(crate) guid: Option<Arc<str>>,
     pub(crate) json: String,
     /// Another way to read the bytes.
     pub(crate) warning: Option<String>,
@@ -72,6 +75,7 @@ impl RecordDecoder {
                 }
                 return Some(Decoded {
                     schema: decoding.schema,
+                    guid: decoding.guid,
                     json: json.replace(['\r', '\n'], " "),
                     warning,
                 });

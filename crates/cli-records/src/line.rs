@@ -12,6 +12,7 @@ use klamm_types::Timestamp;
 use serde::Serialize;
 
 use crate::decoding::{Decoded, DecodedRecord};
+use crate::schema_ids::SourceSchema;
 use crate::shown::{Bytes as Shown, HeaderRow, json_line};
 
 mod edit;
@@ -110,6 +111,8 @@ pub(crate) struct WrittenRecord {
     pub(crate) former_value: Option<Bytes>,
     /// The decoded JSON that the line has beside the bytes of its key and value.
     pub(crate) decoded: Vec<DecodedField>,
+    /// The schemas of the key and the value that are sent as bytes.
+    pub(crate) schemas: Vec<SourceSchema>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -233,13 +236,15 @@ fn write_object(out: &mut impl Write, record: &ConsumedRecord, decoded: &Decoded
     let object = serde_json::to_vec(&row(record))?;
     out.write_all(object.strip_suffix(b"}").unwrap_or(&object))?;
     for (name, part) in [("key", &decoded.key), ("value", &decoded.value)] {
-        let Some(Decoded { schema, json, warning }) = part else { continue };
+        let Some(Decoded { schema, guid, json, warning }) = part else { continue };
         let quote = if matches!(schema, SchemaId::Guid(_)) { "\"" } else { "" };
         write!(out, r#","{name}_schema_id":{quote}{schema}{quote},"{name}_decoded":{json}"#)?;
+        if let Some(guid) = guid {
+            write!(out, r#","{name}_schema_guid":{}"#, serde_json::Value::from(&**guid))?;
+        }
         if let Ok(parsed) = json.parse() {
             let checksum = checksum_of_json(&parsed);
             write!(out, r#","{name}_checksum":"{checksum}""#)?;
-            // Older releases reject a field that they do not know, so only the lines that need this one get it.
             let if_rounded = checksum_of_json(&rounded(parsed));
             if if_rounded != checksum {
                 write!(out, r#","{name}_rounded_checksum":"{if_rounded}""#)?;

@@ -104,6 +104,7 @@ fn what_is_printed_is_read_as_the_same_record_or_the_loss_is_named() {
             let is_framed = bytes.as_ref().is_some_and(|bytes| bytes.starts_with(&[0; 4]));
             (is_framed && args.shows_decoded(part)).then(|| Decoded {
                 schema: SchemaId::Number(7),
+                guid: Some("f".into()),
                 json: "1".to_owned(),
                 warning: None,
             })

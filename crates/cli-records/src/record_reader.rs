@@ -125,9 +125,9 @@ impl RecordReader {
         mut written: WrittenRecord,
     ) -> Result<ReadRecord, ReadError> {
         let number = place.first_line();
-        if !written.decoded.is_empty() {
+        if !written.decoded.is_empty() || !written.schemas.is_empty() {
             // Boxed, so that the future of every record stays small.
-            Box::pin(self.schemas.apply_edits(&mut written))
+            Box::pin(self.schemas.apply(&mut written))
                 .await
                 .map_err(|error| ReadError::Line { number, error })?;
         }

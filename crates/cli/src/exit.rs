@@ -325,6 +325,10 @@ impl Failure {
             Self::Partition { error, .. } => hints::for_client(error),
             Self::Impossible { hint, .. } => hint,
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
+            Self::Line { error: LineError::Schema { .. }, .. } => {
+                "register the same schema here, encode the JSON anew with --schema or --key-schema, or name the \
+                 registry of the topic's readers with --schema-registry"
+            }
             Self::Line { .. } => "correct the line, or describe it with --format, --fields and --separator",
             Self::Produce { error, .. } => hints::for_produce(error),
             Self::Encode(error) => hints::for_encode(error),

@@ -2,6 +2,7 @@
 //!
 //! Without a registry, the console shows the schema id and the format that it detects.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::{Cluster, ConsumedRecord};
@@ -23,6 +24,7 @@ const FAILURE_AGE_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Decoding {
     pub(crate) schema: SchemaId,
+    pub(crate) guid: Option<Arc<str>>,
     /// `avro`, `protobuf` or `json`; `schema` if it could not be read.
     pub(crate) format: &'static str,
     /// JSON, or why there is none.
@@ -129,6 +131,7 @@ impl Schemas {
         Some(Decoding {
             warning: decoding.json.as_ref().ok().and_then(|json| decimal_warning(&framed, json)),
             schema: decoding.schema,
+            guid: decoding.guid,
             format: decoding.format.map_or("schema", SchemaFormat::name),
             json: decoding.json.map_err(|reason| reason.to_string()),
         })

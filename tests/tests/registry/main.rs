@@ -5,6 +5,7 @@ mod avro_pairs;
 mod avro_verdicts;
 mod clients;
 mod commands;
+mod copies;
 mod faults;
 mod harness;
 mod logins;

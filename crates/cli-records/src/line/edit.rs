@@ -66,7 +66,7 @@ impl DecodedField {
         merge(&self.json, json, &mut false) == json
     }
 
-    /// Whether [`Self::choose`] needs the bytes decoded. A plain copy of records needs no registry.
+    /// Whether [`Self::choose`] needs the bytes decoded.
     pub(crate) fn needs_readings(&self) -> bool {
         self.is_encoded || self.checksum != checksum(&self.json)
     }
@@ -106,6 +106,11 @@ impl DecodedField {
             Some(json) if has_id(&[]) && self.is_encoded => Ok(Choice::Json(json)),
             Some(_) => Ok(Choice::Bytes),
         }
+    }
+
+    /// Whether `reading` is what was printed for `bytes`. An object after the id of a JSON Schema may have been edited.
+    pub(crate) fn agrees_with(&self, bytes: &[u8], reading: &[u8]) -> bool {
+        self.is_original(reading) || (reading.starts_with(b"{") && bytes.ends_with(reading))
     }
 
     /// Whether `reading` is known to be what was printed.

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::{DecodedField, Encoding, Field, LineArgs, WrittenRecord};
 use crate::json_text;
+use crate::schema_ids::{SchemaProblem, SourceSchema};
 
 /// The first line of a CSV file that the console has written.
 const CSV_HEADING: &[u8] = b"time,partition,offset,key,value,headers";
@@ -61,6 +62,9 @@ pub enum LineError {
     /// The edited JSON does not fit the schema of its record.
     #[error("has an edited {0} that does not fit its schema: {1}")]
     Mismatch(&'static str, String),
+    /// The bytes would be read with another schema than the one that they were written with, or with none.
+    #[error("has a {name} with the schema id {id} of its source, but {problem}")]
+    Schema { name: &'static str, id: u32, problem: SchemaProblem },
     /// The last line of a download that lacks records.
     #[error("says that the download is incomplete: {0}")]
     Incomplete(String),
@@ -232,6 +236,7 @@ fn read_object(line: &[u8], args: &LineArgs) -> Result<WrittenRecord, LineError>
         match name.as_str() {
             "topic" | "offset" | "key_encoding" | "value_encoding" => {}
             "key_schema_id" | "key_decoded" | "value_schema_id" | "value_decoded" => {}
+            "key_schema_guid" | "value_schema_guid" => {}
             "key_hex" | "key_checksum" | "value_hex" | "value_checksum" => {}
             "key_rounded_checksum" | "key_warning" | "value_rounded_checksum" | "value_warning" => {}
             "incomplete" => return Err(LineError::Incomplete(value.to_string())),
@@ -266,6 +271,7 @@ struct Members {
     content: &'static str,
     encoding: &'static str,
     schema_id: &'static str,
+    schema_guid: &'static str,
     decoded: &'static str,
     hex: &'static str,
     checksum: &'static str,
@@ -277,6 +283,7 @@ const KEY: Members = Members {
     content: "key",
     encoding: "key_encoding",
     schema_id: "key_schema_id",
+    schema_guid: "key_schema_guid",
     decoded: "key_decoded",
     hex: "key_hex",
     checksum: "key_checksum",
@@ -287,6 +294,7 @@ const VALUE: Members = Members {
     content: "value",
     encoding: "value_encoding",
     schema_id: "value_schema_id",
+    schema_guid: "value_schema_guid",
     decoded: "value_decoded",
     hex: "value_hex",
     checksum: "value_checksum",
@@ -320,6 +328,9 @@ impl Object<'_> {
         let has = |name| self.parsed.contains_key(name);
         let content = self.parsed.get(names.content).filter(|content| !content.is_null());
         let name = names.content;
+        if !is_encoded {
+            record.schemas.extend(self.schema(names));
+        }
         if is_encoded && content.is_some() && content == self.parsed.get(names.decoded) {
             return Ok(self.as_written(name));
         }
@@ -377,6 +388,13 @@ impl Object<'_> {
             record.former_value.clone_from(&bytes);
         }
         Ok(bytes)
+    }
+
+    /// The schema of a key or value, if its id is a number. A GUID means the same in every registry.
+    fn schema(&self, names: &Members) -> Option<SourceSchema> {
+        let id = self.parsed.get(names.schema_id)?.as_u64()?.try_into().ok()?;
+        let guid = self.text(names.schema_guid).map(str::to_owned);
+        Some(SourceSchema { part: names.part, id, guid })
     }
 
     /// Whether the key or value is a string, and not JSON text that a script has put there.

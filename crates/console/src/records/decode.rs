@@ -424,7 +424,8 @@ mod tests {
 
     #[test]
     fn a_schema_gives_the_text_or_the_reason() {
-        let decoding = |json| Decoding { schema: SchemaId::Number(7), format: "avro", json, warning: None };
+        let decoding =
+            |json| Decoding { schema: SchemaId::Number(7), guid: None, format: "avro", json, warning: None };
         let read = decoding(Ok("{\"a\":1}".to_owned()));
         let found = Shown::of(Some(b"\0\0\0\0\x07\x02"), Some(&read), None, SHOWN_BYTES_MAX);
         assert_eq!((found.kind, found.text.as_str()), ("avro", "{\n  \"a\": 1\n}"));

@@ -139,7 +139,11 @@ fn json_line(record: &ConsumedRecord, decodings: &Decodings) -> String {
         if let Some(warning) = decoding.and_then(|decoding| decoding.warning.as_deref()) {
             members.push_str(&format!(",\"{name}_warning\":{}", Value::from(warning)));
         }
-        match decoding.filter(|decoding| decoding.json.is_ok()).map(|decoding| decoding.schema) {
+        let decoding = decoding.filter(|decoding| decoding.json.is_ok());
+        if let Some(guid) = decoding.and_then(|decoding| decoding.guid.as_deref()) {
+            members.push_str(&format!(",\"{name}_schema_guid\":{}", Value::from(guid)));
+        }
+        match decoding.map(|decoding| decoding.schema) {
             Some(id @ klamm_schema::SchemaId::Number(_)) => format!("{members},\"{name}_schema_id\":{id}"),
             Some(guid) => format!("{members},\"{name}_schema_id\":\"{guid}\""),
             None => members,
@@ -225,7 +229,7 @@ mod tests {
             ),
             "{line}"
         );
-        assert!(line.contains(r#""value_schema_id":7,"#), "{line}");
+        assert!(line.contains(r#""value_schema_guid":"f7","value_schema_id":7,"#), "{line}");
         assert_eq!(
             csv_line(&framed, &decodings),
             "1970-01-02 12:00:00.000,0,7,\"\",\"{\"\"id\"\":1}\",\"app: shop\n'=x: 0xfe\"\r\n"

@@ -27,5 +27,11 @@ pub(crate) fn record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[(&str,
 }
 
 pub(crate) fn avro(json: &str) -> Option<Decoding> {
-    Some(Decoding { schema: SchemaId::Number(7), format: "avro", json: Ok(json.to_owned()), warning: None })
+    Some(Decoding {
+        schema: SchemaId::Number(7),
+        guid: Some("f7".into()),
+        format: "avro",
+        json: Ok(json.to_owned()),
+        warning: None,
+    })
 }

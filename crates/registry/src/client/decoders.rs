@@ -26,6 +26,8 @@ pub struct Decoding {
     pub schema: SchemaId,
     /// The schema's format, or `None` if the schema could not be loaded.
     pub format: Option<SchemaFormat>,
+    /// The schema's name in every registry, unlike its id. Older registries have none.
+    pub guid: Option<Arc<str>>,
     pub json: Result<String, Undecoded>,
 }
 
@@ -66,9 +68,15 @@ pub struct Decoders {
     cache: Mutex<Cache>,
 }
 
+#[derive(Debug)]
+struct Loaded {
+    decoder: Decoder,
+    guid: Option<Arc<str>>,
+}
+
 #[derive(Debug, Default)]
 struct Cache {
-    decoders: BTreeMap<SchemaId, Arc<Decoder>>,
+    decoders: BTreeMap<SchemaId, Arc<Loaded>>,
     /// The fields below are cleared [`FAILURE_AGE_MAX`] after this time.
     first_failure: Option<Instant>,
     failures: BTreeMap<SchemaId, RequestError>,
@@ -99,18 +107,18 @@ impl Decoders {
         let schema = framed.schema;
         let source = (record.partition.topic.clone(), part == RecordPart::Key);
         let cached = self.cache.lock().get(schema, &source);
-        let decoder = match cached {
-            Some(decoder) => decoder,
+        let loaded = match cached {
+            Some(loaded) => loaded,
             None => {
-                let loaded =
-                    load(registry, schema).await.map(|decoder| Arc::new(decoder.with_dates(self.dates)));
+                let loaded = load(registry, schema, self.dates).await.map(Arc::new);
                 self.cache.lock().insert(schema, source, &loaded);
                 loaded.map_err(Undecoded::from)
             }
         };
-        let format = decoder.as_ref().ok().map(|decoder| decoder.format());
-        let json = decoder.and_then(|decoder| decoder.decode(&framed).map_err(Undecoded::from));
-        Some(Decoding { schema, format, json })
+        let format = loaded.as_ref().ok().map(|loaded| loaded.decoder.format());
+        let guid = loaded.as_ref().ok().and_then(|loaded| loaded.guid.clone());
+        let json = loaded.and_then(|loaded| loaded.decoder.decode(&framed).map_err(Undecoded::from));
+        Some(Decoding { schema, format, guid, json })
     }
 }
 
@@ -119,19 +127,20 @@ fn framed(record: &ConsumedRecord, part: RecordPart) -> Option<Framed<'_>> {
     Framed::find(part, bytes.as_ref()?, &record.headers)
 }
 
-async fn load(registry: &RegistryClient, id: SchemaId) -> Result<Decoder, RequestError> {
+async fn load(registry: &RegistryClient, id: SchemaId, dates: Dates) -> Result<Loaded, RequestError> {
     let schema = registry.schema(id).await?;
     let references = match registry.resolve(&schema.subject, schema.references()).await {
         Err(error) if error.is_not_found() => return Err(RequestError::unusable(error)),
         references => references?,
     };
     let format = schema.format().map_err(RequestError::unusable)?;
-    Decoder::new(format, &schema.schema, &references).map_err(RequestError::unusable)
+    let decoder = Decoder::new(format, &schema.schema, &references).map_err(RequestError::unusable)?;
+    Ok(Loaded { decoder: decoder.with_dates(dates), guid: schema.guid.map(Arc::from) })
 }
 
 impl Cache {
     /// Returns the cached decoder or failure, or `None` if the registry must be asked.
-    fn get(&mut self, id: SchemaId, source: &(TopicName, bool)) -> Option<Result<Arc<Decoder>, Undecoded>> {
+    fn get(&mut self, id: SchemaId, source: &(TopicName, bool)) -> Option<Result<Arc<Loaded>, Undecoded>> {
         if let Some(decoder) = self.decoders.get(&id) {
             return Some(Ok(Arc::clone(decoder)));
         }
@@ -149,7 +158,7 @@ impl Cache {
         &mut self,
         id: SchemaId,
         source: (TopicName, bool),
-        loaded: &Result<Arc<Decoder>, RequestError>,
+        loaded: &Result<Arc<Loaded>, RequestError>,
     ) {
         let error = match loaded {
             Ok(decoder) => {

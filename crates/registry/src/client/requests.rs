@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use klamm_schema::limits::REFERENCES_MAX;
 use klamm_schema::{References, Schema, SchemaId};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use ureq::http::Method;
 
@@ -64,6 +64,22 @@ impl RegistryClient {
     pub async fn schema(&self, id: SchemaId) -> Result<StoredSchema, RequestError> {
         let kind = if matches!(id, SchemaId::Number(_)) { "ids" } else { "guids" };
         self.get(&format!("/schemas/{kind}/{id}")).await
+    }
+
+    /// Fetches the schema with this id, if there is one.
+    pub async fn find_schema(&self, id: u32) -> Result<Option<StoredSchema>, RequestError> {
+        found(self.schema(SchemaId::Number(id)).await)
+    }
+
+    /// The ids of the schema with this GUID, in all contexts.
+    pub async fn ids_of(&self, guid: &str) -> Result<Vec<u32>, RequestError> {
+        #[derive(Deserialize)]
+        struct InContext {
+            id: u32,
+        }
+        let path = format!("/schemas/guids/{}/ids", encoded(guid));
+        let ids: Vec<InContext> = found(self.get(&path).await)?.unwrap_or_default();
+        Ok(ids.iter().map(|one| one.id).collect())
     }
 
     /// Fetches the texts of the `references` of `subject`, and of all that they refer to in turn, by name.
