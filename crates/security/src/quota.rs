@@ -195,18 +195,19 @@ pub struct Quota<'a> {
 }
 
 /// The quotas of a client, one for each of `kinds`. The most specific entity wins, and users come before
-/// client ids.
+/// client ids. An entity may name the user as ACLs do, since `User:alice` would otherwise limit no client.
 pub fn of_client<'a, const N: usize>(
     image: &MetadataImage,
     kinds: [QuotaKind; N],
     user: &'a str,
     client_id: &'a str,
 ) -> [Option<Quota<'a>>; N] {
-    let by_precedence =
-        |entity_type, name| [Some((entity_type, Some(name))), Some((entity_type, None)), None];
+    let principal = format!("User:{user}");
+    let users = [Some(user), Some(&principal), None].map(|name| Some((EntityType::User, name)));
+    let clients = [Some(client_id), None].map(|name| Some((EntityType::ClientId, name)));
     let mut found = [None; N];
-    for of_user in by_precedence(EntityType::User, user) {
-        for of_client in by_precedence(EntityType::ClientId, client_id) {
+    for of_user in users.into_iter().chain([None]) {
+        for of_client in clients.into_iter().chain([None]) {
             let resource = ConfigResource::Quota(stored_name(of_user.into_iter().chain(of_client)));
             let Some(quotas) = image.configs.resource(&resource) else { continue };
             for (quota, kind) in found.iter_mut().zip(kinds).filter(|(quota, _)| quota.is_none()) {
@@ -252,7 +253,8 @@ mod tests {
 
     #[test]
     fn the_most_specific_quota_applies() {
-        let order = "user=a,client-id=c user=a,client-id user=a user,client-id=c user,client-id user client-id=c client-id";
+        let order = "user=a,client-id=c user=a,client-id user=a user=User:a,client-id=c user=User:a,client-id user=User:a \
+                     user,client-id=c user,client-id user client-id=c client-id";
         let entities = order.split(' ').zip((1..).map(f64::from));
         let mut image = entities
             .clone()

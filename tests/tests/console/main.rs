@@ -397,7 +397,7 @@ async fn bad_input_is_explained(browser: &Browser) {
     for (address, reason) in [
         ("/topics/orders?columns=a..b", "a..b names no field"),
         (
-            "/access/quota?user=User:alice&quota=producer_byte_rate&value=1&preview",
+            "/access/quota?user=user:alice&quota=producer_byte_rate&value=1&preview",
             "would not mean the user alice",
         ),
         ("/access/quota?client=app-*&quota=producer_byte_rate&value=1&preview", "no pattern"),

@@ -85,7 +85,7 @@ struct EntityArgs {
 impl EntityArgs {
     /// Warns if a quota may not limit the clients that are meant.
     fn warn_of_names(&self) {
-        let hint = "set a quota for each name, without User: in front, or the default with * alone";
+        let hint = "set a quota for each exact name, or the default with * alone";
         if let Err(doubt) =
             klamm_client::access::check_quota_names(self.user.as_deref(), self.client.as_deref())
         {

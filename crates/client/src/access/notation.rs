@@ -71,7 +71,7 @@ pub fn with_type(user: &str, kind: Option<&str>) -> String {
     format!("{kind}:{}", user.strip_prefix("User:").unwrap_or(user))
 }
 
-/// Fails if a user's name begins as a principal does. ACLs have that prefix, but users and quotas do not.
+/// Fails if a user's name begins as a principal does. ACLs have that prefix, but users do not.
 pub fn check_user_name(name: &str) -> Result<(), String> {
     match name.strip_prefix("User:").or_else(|| name.strip_prefix("user:")) {
         Some(meant) => Err(format!("{name} would not mean the user {meant}")),
@@ -81,7 +81,8 @@ pub fn check_user_name(name: &str) -> Result<(), String> {
 
 /// Fails if a quota for these names would not limit the clients that are meant.
 pub fn check_quota_names(user: Option<&str>, client: Option<&str>) -> Result<(), String> {
-    user.map_or(Ok(()), check_user_name)?;
+    // Brokers apply a quota for `User:alice` to alice.
+    user.map_or(Ok(()), |user| check_user_name(user.strip_prefix("User:").unwrap_or(user)))?;
     let pattern = user.into_iter().chain(client).find(|name| *name == "<default>" || looks_like_prefix(name));
     pattern.map_or(Ok(()), |name| {
         Err(format!("{name} would be a name and no pattern, since quotas have no prefixes"))

@@ -150,7 +150,7 @@ pub fn operations_of(resource: ResourceType) -> &'static [Operation] {
 /// Whether the quotas of an entity can apply to a client. Its address is not known, so any may be its own.
 pub fn applies_to(entity: &QuotaEntity, user: &str, client_id: &str) -> bool {
     entity.parts().all(|(entity_type, name)| match entity_type {
-        EntityType::User => name.is_none_or(|name| name == user),
+        EntityType::User => name.is_none_or(|name| name == user || name.strip_prefix("User:") == Some(user)),
         EntityType::ClientId => name.is_none_or(|name| name == client_id),
         EntityType::Ip => true,
     })

@@ -119,7 +119,7 @@ fn a_deny_acl_that_would_match_nothing_is_refused() {
 fn redundant_input_is_a_warning_and_the_command_goes_on_to_connect() {
     let address = unused_address();
     let cases = [
-        ("quota set producer_byte_rate=1 --user User:alice", "without User:"),
+        ("quota set producer_byte_rate=1 --user user:alice", "would not mean the user alice"),
         ("quota set producer_byte_rate=1 --client app-*", "no pattern"),
         ("user set User:alice --dry-run", "leave out User:"),
         ("acl allow alice read write --on group/billing", "write has no effect"),

@@ -49,4 +49,8 @@ pub(super) async fn a_client_over_its_quota_is_not_read_for_the_throttle_time(cl
     quota("unset producer_byte_rate --user * --client greedy").await;
     assert_eq!(produce(&greedy).await, 0);
     assert!(started.elapsed() >= SECOND);
+
+    quota("set producer_byte_rate=1000 --user User:ANONYMOUS --client spelt").await;
+    assert!(produce(&connect("spelt").await).await >= 1_000);
+    quota("unset producer_byte_rate --user User:ANONYMOUS --client spelt").await;
 }

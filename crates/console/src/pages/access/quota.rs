@@ -63,7 +63,7 @@ impl Change for SetQuota {
             value.map_err(|_| Failure::form("Limit", "write a number, such as 1048576, or nothing"))?;
         // A quota with a wrong name can still be removed.
         if value.is_some() {
-            let advice = "write each name, without User: in front, or * alone for the default";
+            let advice = "write each exact name, or * alone for the default";
             klamm_client::access::check_quota_names(user, client)
                 .map_err(|problem| Failure::form("Clients", format!("{problem}; {advice}")))?;
         }
