@@ -34,7 +34,7 @@ def a_group_without_members_is_started_or_deleted(cluster: Cluster) -> None:
     start(cluster)
     for group in ("billing", "'old one'"):
         cluster.klamm(f"group reset-offsets {group} --topic orders --to-earliest --execute")
-    finding = cluster.expect("group-empty", "group/billing", saying="orders-0 has 10 unread records")
+    finding = cluster.expect("group-empty", "group/billing", saying="orders-0 has a lag of 10")
     assert finding.row["since_timestamp_ms"]
     finding.follow({"start": lambda: cluster.spawn(MEMBER)}, when="needed")
     cluster.expect("group-empty", "group/'old one'").follow(when="retired")

@@ -3,6 +3,7 @@
 mod consuming;
 pub(crate) mod features;
 pub(crate) mod lag;
+mod markers;
 mod mistakes;
 pub(crate) mod quotas;
 pub(crate) mod verbs;
@@ -14,6 +15,7 @@ use klamm_tests::steps;
 async fn a_single_node_is_administered() {
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
         .with("offsets.topic.num.partitions", "1")
+        .with("transaction.state.log.num.partitions", "1")
         .with("group.consumer.min.heartbeat.interval.ms", "200")
         .with("group.consumer.heartbeat.interval.ms", "200");
     let cluster = Cluster::start(&spec.combined()).await.unwrap();
@@ -26,5 +28,6 @@ async fn a_single_node_is_administered() {
         consuming::a_group_commits_only_what_was_printed,
         consuming::members_share_partitions_and_commit_at_ctrl_c,
         consuming::arguments_are_decoded_like_lines,
+        markers::a_transaction_marker_is_no_unread_record,
     );
 }

@@ -192,6 +192,7 @@ fn partitions_of(
         log_start: None,
         log_end: None,
         next_unread: None,
+        has_only_markers: false,
     };
     all.into_iter().map(|(at, (committed, owner))| (lag(at, committed), owner)).collect()
 }

@@ -62,8 +62,7 @@ pub(super) async fn findings(
     let read: BTreeSet<_> =
         lags.iter().map(|lag| (lag.partition.topic.as_str(), lag.partition.partition.0)).collect();
     let is_used = |topic: &str, partition| topic == OFFSETS_TOPIC || read.contains(&(topic, partition));
-    let mut unread: Vec<_> =
-        lags.iter().filter(|lag| lag.records().is_some_and(|records| records > 0)).collect();
+    let mut unread: Vec<_> = lags.iter().filter(|lag| lag.has_unread_records()).collect();
     unread.sort_by_key(|lag| (lag.next_unread.is_none(), lag.next_unread));
     let transactions =
         join_all(unread.iter().take(LOOKED_AT_MAX).map(|lag| topic::transaction(admin, &lag.partition)));
@@ -219,20 +218,22 @@ fn not_ready(group: &GroupDescription) -> Option<Finding> {
     (!group.statuses.is_empty()).then_some(Finding { severity: Severity::Failing, evidence, ..finding })
 }
 
-/// `unread` has the partitions with a lag, the oldest record first.
+/// `unread` has the partitions with unread records, the oldest record first.
 fn behind(group: &GroupDescription, unread: &[&PartitionLag], now: Timestamp) -> Option<Finding> {
     let is_late = |lag: &&&PartitionLag| {
         group.members.is_empty() || lag.millis(now).is_some_and(|age| age >= BEHIND_MS)
     };
     let line = |lag: &&PartitionLag| {
         let owner = group.members.iter().find(|member| member.partitions.contains(&lag.partition));
-        let age =
-            lag.millis(now).map(|age| format!(", the oldest from {} ago", duration(age))).unwrap_or_default();
+        let age = lag
+            .millis(now)
+            .map(|age| format!(", and its oldest unread record is from {} ago", duration(age)))
+            .unwrap_or_default();
         let owner = owner.map_or_else(
             || "no member has it".to_owned(),
             |member| format!("{} has it", member_text(member)),
         );
-        format!("{} has {} unread records{age}; {owner}", lag.partition, lag.records().unwrap_or(0))
+        format!("{} has a lag of {}{age}; {owner}", lag.partition, lag.records().unwrap_or(0))
     };
     let since = unread.iter().find(is_late)?.next_unread;
     let (code, what, remedies) = match group.members.is_empty() {

@@ -30,6 +30,8 @@ pub struct PartitionLag {
     pub log_end: Option<Offset>,
     /// The timestamp of the next unread record. `None` if there is no unread record, or if it was not found in time.
     pub next_unread: Option<Timestamp>,
+    /// Whether the unread offsets are known to hold no record, but only transaction markers.
+    pub has_only_markers: bool,
 }
 
 impl PartitionLag {
@@ -38,6 +40,11 @@ impl PartitionLag {
         let log = LogRange { start: self.log_start?, end: self.log_end? };
         let committed = self.committed.as_ref()?;
         Some(committed.lag(log.lag(committed.offset)))
+    }
+
+    /// Whether the group has a record left to read. A lag alone does not show that.
+    pub fn has_unread_records(&self) -> bool {
+        !self.has_only_markers && self.records().is_some_and(|records| records > 0)
     }
 
     /// The number of records that were deleted before the group read them.
@@ -50,6 +57,7 @@ impl PartitionLag {
     pub fn millis(&self, now: Timestamp) -> Option<u64> {
         match self.records()? {
             0 => Some(0),
+            _ if self.has_only_markers => Some(0),
             _ => Some(now.millis_since(self.next_unread?).try_into().unwrap_or(0)),
         }
     }
@@ -80,7 +88,14 @@ impl Admin {
                 >| { found.get(&partition)?.as_ref().ok()?.offset };
                 let (log_start, log_end) = (offset(&starts), offset(&ends));
                 let committed = committed.remove(&partition);
-                PartitionLag { partition, committed, log_start, log_end, next_unread: None }
+                PartitionLag {
+                    partition,
+                    committed,
+                    log_start,
+                    log_end,
+                    next_unread: None,
+                    has_only_markers: false,
+                }
             })
             .collect();
         PartitionLag::find_unread(&self.cluster, &mut lags).await;
@@ -89,7 +104,7 @@ impl Admin {
 }
 
 impl PartitionLag {
-    /// Sets `next_unread`. This fetches a batch from each partition that has a lag.
+    /// Sets `next_unread` and `has_only_markers`. This fetches a batch from each partition that has a lag.
     pub async fn find_unread(cluster: &Cluster, lags: &mut [Self]) {
         let options = ConsumerOptions {
             reset: Reset::Earliest,
@@ -114,8 +129,11 @@ impl PartitionLag {
                     lag.next_unread = Some(record.timestamp).filter(|timestamp| timestamp.0 >= 0);
                 }
             }
-            // The unread offsets may all be transaction markers.
-            open.retain(|at, index| lags.get(*index).is_some_and(|lag| consumer.position(at) < lag.log_end));
+            open.retain(|at, index| {
+                let Some(lag) = lags.get_mut(*index) else { return false };
+                lag.has_only_markers = consumer.position(at) >= lag.log_end;
+                !lag.has_only_markers
+            });
         }
     }
 }
@@ -139,6 +157,7 @@ mod tests {
             log_start: Some(Offset(10)),
             log_end: end.map(Offset),
             next_unread: Some(Timestamp(1_000)),
+            has_only_markers: false,
         }
     }
 
