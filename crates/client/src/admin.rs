@@ -15,6 +15,7 @@ use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::retries::Retries;
 
+mod adding_replicas;
 mod alarms;
 mod cluster_info;
 mod configs;

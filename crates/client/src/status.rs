@@ -9,6 +9,6 @@ mod trim;
 
 pub use disk::DiskSpace;
 pub use log_range::LogRange;
-pub use partition::{MIN_ISR_SETTING, PartitionCounts, PartitionState, min_isr};
+pub use partition::{AddingReplicas, MIN_ISR_SETTING, PartitionCounts, PartitionState, min_isr};
 pub use reset::{NoCommitToShift, ResetTarget};
 pub use trim::Cut;

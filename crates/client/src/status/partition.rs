@@ -3,6 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::HashMap;
 
+use klamm_types::{BrokerId, PartitionId};
+
 use crate::admin::{ConfigEntry, Reassignment};
 use crate::view::{PartitionView, TopicView};
 
@@ -82,34 +84,51 @@ pub struct PartitionCounts {
 }
 
 impl PartitionCounts {
-    /// Counts the partitions of `topics`. A replica that one of `reassignments` adds is not missing.
-    pub fn new<'a>(topics: impl IntoIterator<Item = &'a TopicView>, reassignments: &[Reassignment]) -> Self {
-        let adding: HashMap<_, _> = reassignments
-            .iter()
-            .map(|one| ((one.partition.topic.as_str(), one.partition.partition), &one.adding))
-            .collect();
+    /// Counts the partitions of `topics`. A replica that is being added is not missing.
+    pub fn new<'a>(topics: impl IntoIterator<Item = &'a TopicView>, adding: &AddingReplicas) -> Self {
         let mut counts = Self::default();
-        for (topic, partition) in
-            topics.into_iter().flat_map(|topic| topic.partitions.iter().map(move |view| (topic, view)))
-        {
-            let adding = adding.get(&(topic.name.as_str(), partition.partition));
-            let behind = adding
-                .iter()
-                .copied()
-                .copied()
-                .flatten()
-                .filter(|broker| !partition.in_sync_replicas.contains(broker));
-            counts.total += 1;
-            counts.offline += usize::from(partition.is_offline());
-            counts.under_replicated += usize::from(partition.is_under_replicated_except(behind.count()));
+        for topic in topics {
+            for partition in &topic.partitions {
+                let behind =
+                    adding.of(&topic.name, partition).filter(|id| !partition.in_sync_replicas.contains(id));
+                counts.total += 1;
+                counts.offline += usize::from(partition.is_offline());
+                counts.under_replicated += usize::from(partition.is_under_replicated_except(behind.count()));
+            }
         }
         counts
     }
 }
 
+/// The replicas that reassignments are adding. Metadata lists them like the others.
+#[derive(Clone, Debug, Default)]
+pub struct AddingReplicas(HashMap<String, HashMap<PartitionId, Vec<BrokerId>>>);
+
+impl AddingReplicas {
+    pub fn new(reassignments: &[Reassignment]) -> Self {
+        let mut adding = Self::default();
+        for one in reassignments {
+            let of_topic = adding.0.entry(one.partition.topic.to_string()).or_default();
+            of_topic.insert(one.partition.partition, one.adding.clone());
+        }
+        adding
+    }
+
+    /// The number of a partition's replicas, without those that are being added.
+    pub fn replication_factor(&self, topic: &str, partition: &PartitionView) -> usize {
+        partition.replicas.len() - self.of(topic, partition).count()
+    }
+
+    /// The reassignments may be newer than `partition`, so only the replicas that it lists count.
+    fn of<'a>(&'a self, topic: &str, partition: &'a PartitionView) -> impl Iterator<Item = &'a BrokerId> {
+        let adding = self.0.get(topic).and_then(|of_topic| of_topic.get(&partition.partition));
+        partition.replicas.iter().filter(move |id| adding.is_some_and(|adding| adding.contains(id)))
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use klamm_types::{BrokerId, LeaderEpoch, PartitionId};
+    use klamm_types::{LeaderEpoch, TopicPartition};
 
     use super::*;
 
@@ -165,8 +184,30 @@ mod tests {
             partitions,
         };
         assert_eq!(
-            PartitionCounts::new([&topic], &[]),
+            PartitionCounts::new([&topic], &AddingReplicas::default()),
             PartitionCounts { total: 3, offline: 1, under_replicated: 2 }
         );
+    }
+
+    #[test]
+    fn a_replica_that_is_being_added_is_neither_counted_nor_missed() {
+        for (added, in_sync, expected) in
+            [(3, &[1, 2][..], (2, 0)), (3, &[1, 3], (2, 1)), (4, &[1, 2], (3, 1))]
+        {
+            let adding = AddingReplicas::new(&[Reassignment {
+                partition: TopicPartition::parse_dir_name("t-0").unwrap(),
+                replicas: Vec::new(),
+                adding: vec![BrokerId(added)],
+                removing: Vec::new(),
+            }]);
+            let topic = TopicView {
+                name: "t".to_owned(),
+                topic_id: klamm_protocol::Uuid::ZERO,
+                is_internal: false,
+                partitions: vec![partition(Some(1), in_sync)],
+            };
+            let factor = adding.replication_factor("t", &topic.partitions[0]);
+            assert_eq!((factor, PartitionCounts::new([&topic], &adding).under_replicated), expected);
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use klamm_client::status::{MIN_ISR_SETTING, min_isr};
+use klamm_client::status::{AddingReplicas, MIN_ISR_SETTING, min_isr};
 use klamm_client::{Admin, ApiError, Cluster, ConfigEntry, PartitionView, TopicView};
 use klamm_protocol::messages::DescribeTopicPartitionsRequest;
 use klamm_protocol::messages::describe_topic_partitions_request::Cursor;
@@ -35,6 +35,7 @@ pub(crate) struct Topics {
     pub(crate) all: Vec<Arc<TopicView>>,
     /// `min.insync.replicas` of the topics that lack replicas.
     pub(crate) minimums: BTreeMap<String, usize>,
+    pub(crate) adding: AddingReplicas,
 }
 
 impl Topics {
@@ -59,7 +60,9 @@ impl Topics {
             }
             load.pace.pause_after(names.len() * SETTINGS_COST).await;
         }
-        Ok(Self { all, minimums })
+        let views = Vec::from_iter(all.iter().map(Arc::as_ref));
+        let adding = admin.adding_replicas(&views).await;
+        Ok(Self { all, minimums, adding })
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use crate::cluster::admin::verbs::Verbs;
 use crate::cluster::disks::directories::until_written;
 use crate::cluster::{SECOND, broker, three};
 
@@ -148,6 +149,19 @@ async fn kill_and_restart(cluster: &mut Cluster, id: u16) -> Result<(), HarnessE
     cluster.wait_ready().await
 }
 
+/// Waits until `klamm topic list` neither counts nor misses the replica that is being added.
+async fn until_listed_without_the_new_replica(cluster: &Cluster) {
+    wait_for("three replicas are listed, all in sync", 30 * SECOND, async || {
+        let replicas = look(&Admin::new(cluster.client_at(2))).await?.replicas.len();
+        let row = Verbs::at(cluster, 2).rows("topic list orders").await.remove(0);
+        let is_right =
+            replicas == 4 && row["replication_factor"] == 3 && row["under_replicated_partitions"] == 0;
+        if is_right { Ok(()) } else { Err(format!("{replicas} replicas, listed as {row}")) }
+    })
+    .await
+    .unwrap();
+}
+
 fn directory(cluster: &Cluster, id: u16) -> PathBuf {
     cluster.home(id).join("data").join(format!("{TOPIC}-0"))
 }
@@ -179,6 +193,7 @@ async fn replicas_move_under_load_while_nodes_die() {
     moves.hold(true).await;
     moves.start(Some(&[4, 2, 3])).await;
     moves.are(&[4, 2, 3, 1], &[4], &[1]).await;
+    until_listed_without_the_new_replica(&cluster).await;
     kill_and_restart(&mut cluster, 4).await.unwrap();
     moves.are(&[4, 2, 3, 1], &[4], &[1]).await;
     moves.start(None).await;

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use klamm_client::duration::seconds;
-use klamm_client::status::{DiskSpace, MIN_ISR_SETTING, PartitionCounts, min_isr};
+use klamm_client::status::{AddingReplicas, DiskSpace, MIN_ISR_SETTING, PartitionCounts, min_isr};
 use klamm_client::{
     Admin, BrokerAlarm, BrokerAlarms, ClientError, ClusterDescription, ConfigEntry, LogDirDescription,
     LogDirs, QuorumDescription, Reassignment, TopicSummary,
@@ -113,8 +113,10 @@ impl Seen {
         let fenced: Vec<i32> =
             self.cluster.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.id.0).collect();
         let brokers = self.cluster.brokers.len() - fenced.len();
-        let partitions =
-            PartitionCounts::new(self.topics.iter().map(|topic| &topic.view), &self.reassignments);
+        let partitions = PartitionCounts::new(
+            self.topics.iter().map(|topic| &topic.view),
+            &AddingReplicas::new(&self.reassignments),
+        );
         let mut problems = Vec::new();
         if self.quorum.leader.is_none() {
             problems.push("no controller is active; `klamm cluster quorum` shows the voters".to_owned());

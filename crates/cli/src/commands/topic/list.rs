@@ -55,15 +55,19 @@ pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit
     for topic in &mut topics {
         topic.view.is_internal |= with_schemas.contains(&topic.view.name);
     }
-    let views = topics.iter().map(|topic| &topic.view);
-    let rows = views.filter(|view| !(args.exclude_internal && view.is_internal)).map(|view| {
-        let counts = PartitionCounts::new([view], &[]);
+    let views = Vec::from_iter(topics.iter().map(|topic| &topic.view));
+    let adding = admin.adding_replicas(&views).await;
+    let rows = views.into_iter().filter(|view| !(args.exclude_internal && view.is_internal)).map(|view| {
+        let counts = PartitionCounts::new([view], &adding);
         TopicRow {
             topic: &view.name,
             topic_id: view.topic_id.to_string(),
             internal: view.is_internal,
             partitions: counts.total,
-            replication_factor: view.partitions.first().map_or(0, |partition| partition.replicas.len()),
+            replication_factor: view
+                .partitions
+                .first()
+                .map_or(0, |partition| adding.replication_factor(&view.name, partition)),
             under_replicated_partitions: counts.under_replicated,
             leaderless_partitions: counts.offline,
         }

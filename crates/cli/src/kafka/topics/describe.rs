@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::status::min_isr;
+use klamm_client::status::{AddingReplicas, min_isr};
 use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ConfigSource, PartitionDescription, Reassignment, TopicSummary,
 };
@@ -69,6 +69,7 @@ pub(super) async fn run(
         Err(error) if error.is_denied() => Vec::new(),
         moves => moves.map_err(|error| rejected(&error))?,
     };
+    let adding = AddingReplicas::new(&moves);
     for (name, result) in admin.describe_topics(&names).await.map_err(|error| rejected(&error))? {
         let topic = result.map_err(|error| failed(error.text()))?;
         let configs = match admin.describe_configs(&ConfigResource::Topic(name.clone())).await {
@@ -83,7 +84,10 @@ pub(super) async fn run(
             continue;
         }
         if !filter.is_set() {
-            let replicas = topic.partitions.first().map_or(0, |partition| partition.view.replicas.len());
+            let replicas = topic
+                .partitions
+                .first()
+                .map_or(0, |partition| adding.replication_factor(&name, &partition.view));
             writeln!(
                 out,
                 "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {own}",

@@ -255,7 +255,7 @@ mod tests {
             partition(1, None, &[3], &[3]),
             partition(2, Some(1), &[1, 2], &[1]),
         ];
-        let topics = Topics { all: vec![Arc::new(topic(partitions))], minimums: Default::default() };
+        let topics = Topics { all: vec![Arc::new(topic(partitions))], ..Topics::default() };
         let listed = |code: &str| {
             let finding = Finding { nodes: [BrokerId(3)].into(), ..Finding::new(code, code.to_owned(), "") };
             let diagnosis = Diagnosis {
@@ -293,7 +293,11 @@ mod tests {
         let partitions = vec![partition(0, None, &[1], &[1])];
         let internal = TopicView { name: "__a".to_owned(), is_internal: true, partitions, ..topic.clone() };
         let all = vec![Arc::new(internal), Arc::new(topic)];
-        let found = of_partitions(&Topics { all, minimums: [("t".to_owned(), 2)].into() }, &[], |_| true);
+        let found = of_partitions(
+            &Topics { all, minimums: [("t".to_owned(), 2)].into(), ..Topics::default() },
+            &[],
+            |_| true,
+        );
         let texts: Vec<_> =
             found.iter().map(|problem| format!("{}: {}", problem.what, problem.evidence[0])).collect();
         assert_eq!(

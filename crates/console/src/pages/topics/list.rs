@@ -7,6 +7,7 @@ use askama::Template;
 use axum::extract::Query;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use klamm_client::status::PartitionCounts;
 use klamm_client::{ConfigEntry, TopicView};
 use serde::Deserialize;
 
@@ -115,14 +116,20 @@ pub(crate) async fn show(
     let disks = data_age.note("sizes", disks);
     let readers = data_age.note("groups", readers);
     let subjects = data_age.note("schemas", subjects);
+    let adding = &snapshot.value.adding;
     let rows = shown.iter().map(|topic| Row {
         name: topic.name.clone(),
         is_internal: topic.is_internal,
         is_tiered: is_tiered(settings_of(topic)),
         partitions: topic.partitions.len(),
-        replicas: topic.partitions.iter().map(|one| one.replicas.len()).max().unwrap_or(0),
+        replicas: topic
+            .partitions
+            .iter()
+            .map(|one| adding.replication_factor(&topic.name, one))
+            .max()
+            .unwrap_or(0),
         offline: topic.partitions.iter().filter(|one| one.is_offline()).count(),
-        behind: topic.partitions.iter().filter(|one| one.is_under_replicated()).count(),
+        behind: PartitionCounts::new([*topic], adding).under_replicated,
         records: records.get(&topic.name).copied().map(count),
         rate: sparkline(app.history(), &topic.name),
         size: size(topic, is_tiered(settings_of(topic)), disks.as_ref(), tiered.as_ref()),
