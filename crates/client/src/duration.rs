@@ -1,7 +1,9 @@
-//! Durations as people type them. The command line and the console read all of theirs here.
+//! Durations in options and settings, for the command line and the console.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
+
+pub use klamm_config::duration_millis as millis;
 
 /// How to write what [`millis`] reads.
 pub const EXAMPLES: &str = "90s, 15m, 1h30m, 7d or PT1H30M";
@@ -9,52 +11,6 @@ pub const EXAMPLES: &str = "90s, 15m, 1h30m, 7d or PT1H30M";
 const SECOND: i64 = 1_000;
 const MINUTE: i64 = 60 * SECOND;
 const HOUR: i64 = 60 * MINUTE;
-const DAY: i64 = 24 * HOUR;
-
-/// Reads `7d`, `1h30m`, `3 h 10 min` or ISO 8601's `P1DT2H`. A bare number is no duration.
-pub fn millis(text: &str) -> Option<i64> {
-    let text = text.trim();
-    match text.strip_prefix('P') {
-        Some(rest) => iso(rest),
-        None => sum(text.strip_prefix('+').unwrap_or(text), |unit| match unit.trim() {
-            "ms" | "millisecond" | "milliseconds" => Some(1),
-            "s" | "second" | "seconds" => Some(SECOND),
-            "m" | "min" | "minute" | "minutes" => Some(MINUTE),
-            "h" | "hour" | "hours" => Some(HOUR),
-            "d" | "day" | "days" => Some(DAY),
-            _ => None,
-        }),
-    }
-}
-
-fn iso(text: &str) -> Option<i64> {
-    // Each unit may appear once, and only in this order.
-    let part = |text: &str, units: &[(&str, i64)]| {
-        let mut units = units.iter();
-        sum(text, |unit| units.find(|(name, _)| *name == unit).map(|(_, millis)| *millis))
-    };
-    let days = |text| part(text, &[("D", DAY)]);
-    let clock = |text| part(text, &[("H", HOUR), ("M", MINUTE), ("S", SECOND)]);
-    match text.split_once('T') {
-        None => days(text),
-        Some(("", time)) => clock(time),
-        Some((date, time)) => days(date)?.checked_add(clock(time)?),
-    }
-}
-
-/// Adds up one or more numbers, each followed by its unit.
-fn sum(mut text: &str, mut unit_millis: impl FnMut(&str) -> Option<i64>) -> Option<i64> {
-    let mut total = 0_i64;
-    loop {
-        let (number, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-        let (unit, rest) = rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
-        total = total.checked_add(number.parse::<i64>().ok()?.checked_mul(unit_millis(unit)?)?)?;
-        if rest.is_empty() {
-            return Some(total);
-        }
-        text = rest;
-    }
-}
 
 /// Returns the parser for an option that counts in whole seconds. It takes a bare number as seconds.
 pub fn seconds<T>(range: RangeInclusive<T>) -> impl Fn(&str) -> Result<T, String> + Clone + use<T>
@@ -95,21 +51,6 @@ pub fn setting_value(name: &str, text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_are_read_in_every_form() {
-        for text in ["90m", "+90m", "1h30m", " 1 hour 30 min ", "5400000ms", "PT90M", "PT1H30M", "P0DT5400S"]
-        {
-            assert_eq!(millis(text), Some(90 * MINUTE), "{text}");
-        }
-        assert_eq!(millis("P1DT2H3M4S"), Some(93_784_000));
-        for wrong in ["", "1", "m", "-5m", "1.5h", "1h30", "1w", "999999999999d"] {
-            assert_eq!(millis(wrong), None, "{wrong}");
-        }
-        for wrong in ["P", "PT", "P1DT", "PT1X", "PT1M1H", "PT1H1H", "P1H", "PTM"] {
-            assert_eq!(millis(wrong), None, "{wrong}");
-        }
-    }
 
     #[test]
     fn a_bare_number_is_seconds() {

@@ -46,6 +46,7 @@ mod selection;
 mod share_consumer;
 pub mod shell;
 pub mod status;
+pub mod time;
 pub mod undelete;
 mod view;
 pub mod why;

@@ -43,6 +43,7 @@ pub use setting::{Importance, Kind, Scope, Setting, Treatment};
 pub use table::Table;
 pub use table::reference::configuration_reference;
 pub use table::synonyms::{Synonym, server_synonyms, topic_synonyms};
+pub use text::duration::duration_millis;
 pub use text::encoding::{EncodingError, decode_text};
 pub use text::environment::{Variable, read_variable};
 pub use text::host_limits::Host;

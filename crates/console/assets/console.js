@@ -97,7 +97,8 @@ function addZones(isUtc) {
     if (!year) continue;
     const [hour, minute] = clock.split(":");
     const date = new Date(Number(year), Number(month) - 1, Number(day), Number(hour), Number(minute));
-    if (!Number.isNaN(date.getTime())) field.value = `${year}-${month}-${day} ${clock}${isUtc ? "Z" : offsetAt(date)}`;
+    const padded = `${year}-${month}-${day} ${clock}`.replace(/(?<=[- :])\d\b/g, "0$&");
+    if (!Number.isNaN(date.getTime())) field.value = `${padded}${isUtc ? "Z" : offsetAt(date)}`;
   }
 }
 

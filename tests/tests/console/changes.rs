@@ -143,6 +143,7 @@ fn access_cases() -> Vec<Case> {
 fn data_cases() -> Vec<Case> {
     let name = encoded(NAME);
     let reset = format!("/group/reset?id={name}");
+    let empty = "/topics/orders/empty";
     let setting = |scope, operation| {
         [("name", "log.cleaner.threads"), ("value", "2"), ("scope", scope), ("operation", operation)]
     };
@@ -156,13 +157,13 @@ fn data_cases() -> Vec<Case> {
         case(&reset, &[("to", "time"), ("at", "1970-01-01 00:00:03.500")], "2 skipped", "OffsetCommit"),
         case(format!("/group/delete?id={name}"), &[], "offsets in 2 partitions", "DeleteGroups"),
         case(
-            "/topics/orders/empty",
+            empty,
             &[("to", "offset"), ("at", "1"), ("partitions", "0")],
             "deletes 1 record ",
             "DeleteRecords",
         ),
-        case("/topics/orders/empty", &[("to", "time"), ("at", "2000")], "deletes 3 records", "DeleteRecords"),
-        case("/topics/orders/empty", &[("to", "latest")], "deletes 6 records", "DeleteRecords"),
+        case(empty, &[("to", "time"), ("at", "@2000")], "deletes 3 records", "DeleteRecords"),
+        case(empty, &[("to", "latest")], "deletes 6 records", "DeleteRecords"),
         case(
             "/topics/orders/partitions",
             &[("partitions", "3")],

@@ -104,7 +104,7 @@ async fn conditions_are_combined(browser: &Browser) {
         (format!("field=any&path=&how=contains&{name}&{third}"), "read 600 of 600 records, 20 found"),
         (format!("{third}&{small}&field=value&{name}"), "4 found"),
         ("match=any&field=key&how=is&text=%3DA1&field=path&path=number&how=is&text=2".to_owned(), "2 found"),
-        (format!("field=time&how=at-least&text=1580&field=any&{name}"), "read 20 of 600 records, 2 found"),
+        (format!("field=time&how=at-least&text=%401580&field=any&{name}"), "read 20 of 600 records, 2 found"),
         // A link with one condition has the path also where the field needs none.
         ("from=newest&at=&partition=&field=key&path=number&how=is&text=%3DA7".to_owned(), "1 found"),
     ] {

@@ -14,6 +14,7 @@ use crate::output::columns::Columns;
 use crate::session::block_on;
 
 mod describe;
+mod offsets_file;
 mod reset;
 
 /// List, describe and delete consumer groups, and reset their offsets.

@@ -1,8 +1,10 @@
 //! Recognises a number that was written with a unit, which settings do not accept, and suggests the right
 //! value.
 
+use super::duration::duration_millis;
+
 /// The unit given by the last word of a setting's name, and its size in the smallest unit.
-const OF_TIME: [(&str, &str, u64); 6] = [
+const OF_TIME: [(&str, &str, i64); 6] = [
     ("ms", "milliseconds", 1),
     ("millis", "milliseconds", 1),
     ("secs", "seconds", 1_000),
@@ -11,20 +13,8 @@ const OF_TIME: [(&str, &str, u64); 6] = [
     ("hours", "hours", 3_600_000),
 ];
 
-/// How people write units, in milliseconds.
-const TIMES: [(&str, u64); 8] = [
-    ("ms milli millis millisecond milliseconds", 1),
-    ("s sec secs second seconds", 1_000),
-    ("m min mins minute minutes", 60_000),
-    ("h hr hrs hour hours", 3_600_000),
-    ("d day days", 86_400_000),
-    ("w week weeks", 604_800_000),
-    ("mo month months", 2_592_000_000),
-    ("y yr year years", 31_536_000_000),
-];
-
 /// How people write units, in bytes.
-const SIZES: [(&str, u64); 5] = [
+const SIZES: [(&str, i64); 5] = [
     ("b byte bytes", 1),
     ("k kb kib", 1 << 10),
     ("m mb mib", 1 << 20),
@@ -33,26 +23,30 @@ const SIZES: [(&str, u64); 5] = [
 ];
 
 /// If `text` is a number with a unit, returns the end of the error message "it must be at least 1, ...". That
-/// names the unit of the setting `name`, and gives the number in this unit.
+/// names the unit of the setting `name`, and gives the number in this unit if there is no doubt about it.
 pub(crate) fn without_unit(name: &str, text: &str) -> Option<String> {
     let text = text.trim();
-    let (number, unit) = text.split_at_checked(text.find(|c: char| !c.is_ascii_digit())?)?;
-    let (number, unit) = (number.parse::<u64>().ok()?, unit.trim().to_ascii_lowercase());
-    let is_written = |known: &str| known.split(' ').any(|known| known == unit);
-    let find = |units: &[(&str, u64)]| units.iter().find(|(known, _)| is_written(known)).map(|(_, n)| *n);
+    if !text.starts_with(|c: char| c.is_ascii_digit()) || !text.ends_with(char::is_alphabetic) {
+        return None;
+    }
     let word = name.rsplit('.').find(|word| !matches!(*word, "max" | "min" | "second" | "per"))?;
-    let (unit, factor) = match OF_TIME.iter().find(|(last, ..)| *last == word) {
+    let (unit, number) = match OF_TIME.iter().find(|(last, ..)| *last == word) {
         Some((_, unit, each)) => {
-            let millis = number.checked_mul(find(&TIMES)?)?;
-            (*unit, if millis % each == 0 { Some(millis / each) } else { None })
+            let millis = duration_millis(text).filter(|millis| millis % each == 0);
+            (*unit, millis.map(|millis| millis / each))
         }
-        None if word == "bytes" || name.ends_with("buffer.size") => {
-            ("bytes", number.checked_mul(find(&SIZES)?))
-        }
+        None if word == "bytes" || name.ends_with("buffer.size") => ("bytes", size_in_bytes(text)),
         None => return None,
     };
-    let example = factor.map(|number| format!(": {number}")).unwrap_or_default();
+    let example = number.map(|number| format!(": {number}")).unwrap_or_default();
     Some(format!("in {unit} and without a unit{example}"))
+}
+
+fn size_in_bytes(text: &str) -> Option<i64> {
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let is_unit = |known: &str| known.eq_ignore_ascii_case(unit.trim());
+    let (_, bytes) = SIZES.iter().find(|(names, _)| names.split(' ').any(is_unit))?;
+    number.parse::<i64>().ok()?.checked_mul(*bytes)
 }
 
 #[cfg(test)]
@@ -75,10 +69,12 @@ mod tests {
                 Some("in bytes and without a unit: 1024"),
             ),
             ("log.retention.ms", "soon", None),
-            ("log.retention.ms", "1GB", None),
+            ("log.retention.ms", "1h30m", Some("in milliseconds and without a unit: 5400000")),
+            ("log.retention.ms", "6M", Some("in milliseconds and without a unit")),
+            ("log.retention.ms", "1GB", Some("in milliseconds and without a unit")),
             ("log.retention.ms", "12", None),
             ("num.partitions", "3x", None),
-            ("log.retention.ms", "99999999999999999999d", None),
+            ("log.segment.bytes", "99999999999999999999k", Some("in bytes and without a unit")),
         ] {
             assert_eq!(without_unit(name, text).as_deref(), said, "{name}={text}");
         }

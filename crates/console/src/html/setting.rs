@@ -130,7 +130,7 @@ mod tests {
             assert_eq!(typed_value(name, typed).unwrap(), value, "{name}={typed}");
         }
         assert!(typed_value("log.retention.hours", "90m").is_err());
-        assert!(typed_value("retention.ms", "1w").unwrap_err().to_string().contains("ms, s, m, h or d"));
+        assert!(typed_value("retention.ms", "6M").unwrap_err().to_string().contains("ms, s, m, h or d"));
     }
 
     #[test]

@@ -3,8 +3,7 @@
 use std::fmt::{self, Write};
 
 use askama::filters::Escaper;
-use chrono::{DateTime, NaiveDateTime};
-use klamm_client::duration;
+use klamm_client::time::in_utc;
 use klamm_types::Timestamp;
 
 /// Escapes markup, and draws control and direction characters as codes, so that a name cannot pose as another one.
@@ -84,8 +83,8 @@ pub(crate) fn bytes(size: u64) -> String {
 
 /// A time in UTC, to the millisecond; -1, which means none, and a value that is out of range are shown as a number.
 pub(crate) fn time(at: Timestamp) -> String {
-    match DateTime::from_timestamp_millis(at.0) {
-        Some(time) if at != Timestamp::NONE => time.format("%Y-%m-%d %H:%M:%S%.3f").to_string(),
+    match in_utc(at) {
+        Some(time) if at != Timestamp::NONE => format!("{time:.3}").replace('T', " "),
         _ => at.0.to_string(),
     }
 }
@@ -119,31 +118,6 @@ pub(crate) fn time_element(at: Timestamp) -> String {
 /// The parts of a text, and whether each is code. Findings and advice put commands between backticks.
 pub(crate) fn code_parts(text: &str) -> Vec<(&str, bool)> {
     text.split('`').zip([false, true].into_iter().cycle()).collect()
-}
-
-/// How to write what [`read_time`] reads.
-pub(crate) const TIME_ADVICE: &str =
-    "write a time as 2026-05-01 12:00 or 2026-05-01 14:00+02:00, or how long ago, as 15m, 2h or 3d";
-
-/// Reads `2026-05-01[ 12:00[:05[.123]][+02:00]]` (by default in UTC), milliseconds since 1970, or a duration
-/// before `now`.
-pub(crate) fn read_time(text: &str, now: Timestamp) -> Option<Timestamp> {
-    let text = text.trim().trim_end_matches('Z');
-    if let Ok(millis) = text.parse::<i64>() {
-        // These are far more likely a year, a date or seconds than a time in the early 1970s.
-        let is_doubtful = matches!(millis, 2_001..2_100 | 10_000_000..100_000_000_000);
-        return (!is_doubtful).then_some(Timestamp(millis));
-    }
-    if let Some(millis) = duration::millis(text) {
-        return now.0.checked_sub(millis).map(Timestamp);
-    }
-    let text = text.replace('T', " ");
-    let text = if text.contains(' ') { text } else { format!("{text} 00:00") };
-    let found = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"].iter().find_map(|shape| {
-        let zoned = DateTime::parse_from_str(&text, &format!("{shape}%:z")).map(|time| time.naive_utc());
-        zoned.or_else(|_| NaiveDateTime::parse_from_str(&text, shape)).ok()
-    })?;
-    Some(Timestamp(found.and_utc().timestamp_millis()))
 }
 
 /// Every byte as `%XX`, except letters, digits, hyphens and underscores.
@@ -184,19 +158,8 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_as_written() {
-        let now = Timestamp(1_000_000_000);
-        assert_eq!(read_time("15m", now), Some(Timestamp(999_100_000)));
-        assert_eq!(read_time("1970-01-02 00:00", now), Some(Timestamp(86_400_000)));
-        assert_eq!(time(Timestamp(-86_400_000)), "1969-12-31 00:00:00.000");
-        for at in [1_234_567_890_123, -1, -2, -86_400_000, i64::MIN].map(Timestamp) {
-            assert_eq!(read_time(&time(at), now), Some(at));
-        }
-        for text in ["1970-01-02 02:00+02:00", "1970-01-01 18:30:00.000 -05:30", "1970-01-02T00:00Z"] {
-            assert_eq!(read_time(text, now), Some(Timestamp(86_400_000)), "{text}");
-        }
-        for text in ["", "soon", "-5m", "é", "12:00", "1.5h", "1h30", "99999999999999d"] {
-            assert_eq!(read_time(text, now), None, "{text}");
-        }
+    fn times_are_shown_in_utc_or_as_a_number() {
+        let shown = [-86_400_000, -1, i64::MAX].map(|millis| time(Timestamp(millis)));
+        assert_eq!(shown, ["1969-12-31 00:00:00.000", "-1", "9223372036854775807"]);
     }
 }

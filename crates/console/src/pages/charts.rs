@@ -1,6 +1,5 @@
 //! The section *History* of the pages of the cluster, a broker, a topic and a group.
 
-use chrono::DateTime;
 use klamm_types::{Timestamp, TopicName};
 use serde::{Deserialize, Deserializer};
 
@@ -108,8 +107,8 @@ impl Charts {
         };
         let time = |slot: usize, format: &str| {
             let at = end.0.saturating_sub_unsigned((SLOTS - slot) as u64 * query.step());
-            let at = DateTime::from_timestamp_millis(at).unwrap_or_default();
-            format!("<time datetime=\"{}\" data-clock>{}</time>", at.format("%FT%TZ"), at.format(format))
+            let at = jiff::Timestamp::from_millisecond(at).unwrap_or_default();
+            format!("<time datetime=\"{}\" data-clock>{}</time>", at.strftime("%FT%TZ"), at.strftime(format))
         };
         Self {
             ranges: RANGES.into_iter().enumerate().map(link).collect(),

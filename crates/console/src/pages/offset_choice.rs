@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use klamm_client::status::{LogRange, ResetTarget};
-use klamm_client::{TopicSelection, TopicView};
+use klamm_client::{TopicSelection, TopicView, time};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicPartition};
 
 use crate::app::App;
@@ -73,11 +73,6 @@ fn too_many(partitions: usize) -> Failure {
     )
 }
 
-/// A time as the command line takes it.
-pub(super) fn time_argument(time: Timestamp) -> String {
-    format!("{}Z", text::time(time).replace(' ', "T"))
-}
-
 impl OffsetChoice {
     pub(super) fn read(fields: &Fields) -> Result<Self, Failure> {
         let pinned = fields.pinned().and_then(|pinned| pinned.split_once(';'));
@@ -99,11 +94,9 @@ impl OffsetChoice {
             "time" => {
                 let time = match pinned {
                     Some((millis, _)) => millis.parse().ok().map(Timestamp),
-                    // Such a number is more likely meant as a shift than as a time before 1970.
-                    None if at.starts_with('-') => None,
-                    None => text::read_time(at, text::now()),
+                    None => time::read(at, text::now()),
                 };
-                Position::Time(time.ok_or_else(|| Failure::form("Time", text::TIME_ADVICE))?)
+                Position::Time(time.ok_or_else(|| Failure::form("Time", time::ADVICE))?)
             }
             _ => return Err(Failure::form("Position", "choose one from the list")),
         };

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use klamm_client::{ConsumedRecord, Isolation};
+use klamm_client::{ConsumedRecord, Isolation, time};
 use klamm_schema::{Header, RecordPart};
 use klamm_types::Timestamp;
 
@@ -192,8 +192,8 @@ impl Condition {
             ));
         }
         if field == Field::Time && matcher.is_comparison() {
-            let time = text::read_time(&written.text, text::now());
-            let time = time.ok_or_else(|| Failure::form("Time", text::TIME_ADVICE))?;
+            let time = time::read(&written.text, text::now());
+            let time = time.ok_or_else(|| Failure::form("Time", time::ADVICE))?;
             since = matches!(how, "at-least" | "above").then_some(time);
             matcher = Matcher::read(how, &time.0.to_string())?;
         }

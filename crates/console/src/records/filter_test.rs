@@ -40,6 +40,8 @@ fn a_condition_that_is_not_understood_is_an_error() {
         "path|day|above|01.06.2026",
         "path|day|above|01-06-2026",
         "path|items[*].price > 70||",
+        "time||above|15",
+        "time||above|27-01-08",
         "time||above|2026",
         "time||above|1798734927",
     ] {
@@ -117,10 +119,10 @@ fn each_part_has_its_conditions() {
 
 #[test]
 fn only_a_condition_that_every_hit_meets_narrows_the_search() {
-    let conditions = ["key||is|anna", "time||above|5000"];
+    let conditions = ["key||is|anna", "time||above|@5000"];
     let all = filter(&conditions, false).unwrap();
     assert_eq!((all.whole_key(), all.since()), (Some(&b"anna"[..]), Some(Timestamp(5_000))));
-    for other in [filter(&conditions, true), filter(&["key||is-not|anna", "time||below|5000"], false)] {
+    for other in [filter(&conditions, true), filter(&["key||is-not|anna", "time||below|@5000"], false)] {
         let other = other.unwrap();
         assert_eq!((other.whole_key(), other.since()), (None, None));
     }

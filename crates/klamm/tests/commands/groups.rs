@@ -29,6 +29,12 @@ fn each_form_of_a_reset_finds_its_offset() {
         let rows = cluster.rows(&words(&format!("group reset-offsets billing --all-topics {target}")));
         assert_eq!(rows[0]["new_offset"], expected, "{target}");
     }
+    let said = |time: &str, code| {
+        cluster
+            .rejected(&words(&format!("group reset-offsets billing --all-topics --to-datetime {time}")), code)
+    };
+    assert!(said("2002-01-01T02:00+02:00", 0).contains("at or after 2002-01-01T00:00:00.000Z"));
+    assert!(said("27-01-08", 2).contains("write a time as 2026-05-01"));
 }
 
 #[test]

@@ -36,10 +36,10 @@ const MISTAKES: [(&str, i32, &str, &str); 12] = [
         "did you mean retention.ms?",
     ),
     (
-        "topic create t -c retention.ms=1w",
+        "topic create t -c retention.ms=6M",
         1,
-        "topic t: retention.ms cannot be \"1w\" (INVALID_CONFIG)",
-        "604800000",
+        "topic t: retention.ms cannot be \"6M\" (INVALID_CONFIG)",
+        "in milliseconds and without a unit",
     ),
     ("topic list --command-config absent", 1, "absent does not exist", "check the path"),
     (

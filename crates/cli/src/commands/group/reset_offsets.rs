@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::target::{self, TargetArgs};
 use super::{complain, say};
-use crate::clock::now;
+use crate::clock::{now, shown};
 use crate::exit::{Exit, Failure};
 use crate::input::places::partitions_of;
 use crate::output::columns::Columns;
@@ -66,7 +66,11 @@ pub(super) async fn run(args: &ResetArgs, stdout: &mut impl Write) -> Result<Exi
     let kind = check_group(args, &admin).await?;
     let committed = CommittedOffset::of_group(&admin, &args.group, kind).await?;
     let partitions = partitions(args, &admin, &committed).await?;
-    let targets = target::offsets(&args.target, &admin, &partitions, &committed, now()).await?;
+    let now = now();
+    if let time @ Some(_) = args.target.time(now) {
+        say(&format!("the new offsets are those of the first records at or after {}", shown(time)));
+    }
+    let targets = target::offsets(&args.target, &admin, &partitions, &committed, now).await?;
     let mut exit = Exit::Done;
     let mut rejected = Vec::new();
     if args.execute {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chrono::DateTime;
 use klamm_client::status::{LogRange, ResetTarget};
 use klamm_client::{Admin, CommittedOffset, Isolation, OffsetSpec, PartitionOffset};
 use klamm_types::{Offset, Timestamp, TopicPartition};
@@ -29,7 +28,7 @@ pub(crate) struct TargetArgs {
     to_offset: Option<i64>,
     /// To the first record at or after this time, such as 2026-05-31T13:00 or 2026-05-31. It is in UTC unless it ends
     /// with an offset such as +02:00.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = clock::time)]
     to_datetime: Option<Timestamp>,
     /// To the first record that is at most this old, such as 15m, 7d or PT1H30M.
     #[arg(long, value_name = "DURATION", value_parser = clock::duration_ms)]
@@ -37,6 +36,13 @@ pub(crate) struct TargetArgs {
     /// Move forward by this many records, or back if negative. Each partition must have a committed offset.
     #[arg(long, value_name = "RECORDS", allow_hyphen_values = true)]
     shift_by: Option<i64>,
+}
+
+impl TargetArgs {
+    /// The point in time that the options name, if any.
+    pub(crate) fn time(&self, now: Timestamp) -> Option<Timestamp> {
+        self.to_datetime.or(self.by_duration.map(|millis| Timestamp(now.0.saturating_sub(millis))))
+    }
 }
 
 /// The bounds of a partition's log.
@@ -51,7 +57,7 @@ pub(crate) async fn offsets(
     now: Timestamp,
 ) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
     check_existing(admin, partitions).await?;
-    let time = args.to_datetime.or(args.by_duration.map(|millis| Timestamp(now.0.saturating_sub(millis))));
+    let time = args.time(now);
     let at_time = match time {
         Some(time) => look_up(admin, partitions, OffsetSpec::since(time)).await,
         None => Bounds::new(),
@@ -125,35 +131,5 @@ fn found(bounds: &Bounds, at: &TopicPartition) -> Result<Option<Offset>, Failure
         Some(Ok(found)) => Ok(found.offset),
         Some(Err(error)) => Err(error.clone().into()),
         None => Ok(None),
-    }
-}
-
-/// Reads a time as other commands do, or with the short zone offsets that Kafka's tool accepts, such as `+0200`.
-fn parse_time(text: &str) -> Result<Timestamp, String> {
-    let forms = ["%Y-%m-%dT%H:%M:%S%.f%#z", "%Y-%m-%dT%H:%M%#z"];
-    match forms.iter().find_map(|form| DateTime::parse_from_str(text, form).ok()) {
-        Some(time) => Ok(Timestamp(time.timestamp_millis())),
-        None => clock::time(text),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_read_as_kafkas_tool_reads_them() {
-        let read = |text| parse_time(text).map(|time| time.0);
-        assert_eq!(read("1970-01-01T00:00:00.000"), Ok(0));
-        assert_eq!(read("2026-12-18T17:37:05.250"), Ok(1_797_615_425_250));
-        assert_eq!(read("2026-12-18T17:37:05Z"), Ok(1_797_615_425_000));
-        assert_eq!(read("2026-12-18T19:37:05+02:00"), Ok(1_797_615_425_000));
-        assert_eq!(read("2026-12-18T12:07:05.5-0530"), Ok(1_797_615_425_500));
-        assert_eq!(read("2000-02-29T00:00"), Ok(951_782_400_000));
-        assert_eq!(read("2000-02-29T01:00+01:00"), Ok(951_782_400_000));
-        assert_eq!(read("2000-02-29"), Ok(951_782_400_000));
-        for wrong in ["yesterday", "2026-13-01T00:00:00", "2025-02-29T00:00", "2026-12-18T24:00:00"] {
-            assert!(read(wrong).is_err(), "{wrong}");
-        }
     }
 }

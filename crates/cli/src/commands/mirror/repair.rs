@@ -8,7 +8,7 @@ use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::file::MirrorFile;
-use crate::clock::time;
+use crate::clock::{shown, time};
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::columns::printable;
@@ -81,6 +81,9 @@ pub(super) async fn restart(args: &RestartArgs, stdout: &mut impl Write) -> Resu
         return new_copy(args, &mirror, &plan, stdout).await;
     }
     let numbers: Vec<_> = args.partition.iter().copied().map(PartitionId).collect();
+    if args.from_time.is_some() {
+        say(&format!("the copy leaves out the records before {}", shown(args.from_time)));
+    }
     let beginning =
         args.from_time.map(Beginning::Time).or(args.from_offset.map(Offset).map(Beginning::Offset));
     let plans = mirror

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{CommittedOffset, GroupDescription, Operation};
+use klamm_client::{CommittedOffset, GroupDescription, Operation, time};
 use klamm_types::{Offset, TopicPartition};
 
 use crate::app::App;
@@ -10,9 +10,7 @@ use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview, Table};
 use crate::failure::Failure;
 use crate::html::page::Section;
 use crate::html::text::{count, counted, urlencoded};
-use crate::pages::offset_choice::{
-    OffsetChoice, Position, chosen_partitions, partitions_field, time_argument,
-};
+use crate::pages::offset_choice::{OffsetChoice, Position, chosen_partitions, partitions_field};
 use crate::state::lag::describe;
 
 /// The topics that the form suggests; it takes any topic.
@@ -56,7 +54,7 @@ impl ResetOffsets {
             Position::Latest => command.flag("--to-latest"),
             Position::Offset(offset) => command.option("--to-offset", offset),
             Position::Shift(records) => command.option("--shift-by", records),
-            Position::Time(time) => command.option("--to-datetime", time_argument(time)),
+            Position::Time(time) => command.option("--to-datetime", time::written(time)),
         };
         command.flag("--execute")
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{Isolation, TopicView, partition_of_key};
+use klamm_client::{Isolation, TopicView, partition_of_key, time};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use serde::Deserialize;
 
@@ -114,8 +114,8 @@ impl SearchForm {
             "" | "newest" => Ok(Start::Newest),
             "oldest" => Ok(Start::Oldest),
             "time" => {
-                let time = text::read_time(at, text::now());
-                time.map(Start::Time).ok_or_else(|| Failure::form("Since", text::TIME_ADVICE))
+                let time = time::read(at, text::now());
+                time.map(Start::Time).ok_or_else(|| Failure::form("Since", time::ADVICE))
             }
             "offset" => match at.parse() {
                 Ok(offset) if offset >= 0 => Ok(Start::Offset(Offset(offset))),

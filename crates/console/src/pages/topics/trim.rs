@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use klamm_client::Operation;
 use klamm_client::status::{Cut, ResetTarget};
+use klamm_client::{Operation, time};
 use klamm_types::{Offset, TopicPartition};
 
 use crate::app::App;
@@ -12,9 +12,7 @@ use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview, Table, 
 use crate::failure::Failure;
 use crate::html::page::Section;
 use crate::html::text::{count, counted};
-use crate::pages::offset_choice::{
-    OffsetChoice, Position, chosen_partitions, partitions_field, time_argument,
-};
+use crate::pages::offset_choice::{OffsetChoice, Position, chosen_partitions, partitions_field};
 use crate::state::topic::Topic;
 
 /// The partitions whose records are deleted at the same time.
@@ -72,7 +70,7 @@ impl Change for TrimTopic {
         let place = match choice.position {
             Position::Latest => "end".to_owned(),
             Position::Offset(offset) => offset.to_string(),
-            Position::Time(time) => time_argument(time),
+            Position::Time(time) => time::written(time),
             Position::Earliest | Position::Shift(_) => {
                 return Err(Failure::form("Delete", "choose one from the list"));
             }

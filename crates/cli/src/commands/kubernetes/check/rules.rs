@@ -1,6 +1,5 @@
 //! Compares a revision with the objects that Kubernetes has. An object that does not exist is `Null`.
 
-use chrono::DateTime;
 use serde_json::Value;
 
 use super::revision::Need;
@@ -23,8 +22,8 @@ impl Live {
     /// Whether a node may have run. With `kubectl apply`, the pods and claims of a new cluster exist before the check.
     fn has_data(&self) -> bool {
         let created = |object: &Value| {
-            let time = DateTime::parse_from_rfc3339(text(&object["metadata"]["creationTimestamp"]));
-            time.ok().map(|time| time.timestamp())
+            let time = text(&object["metadata"]["creationTimestamp"]).parse();
+            time.ok().map(jiff::Timestamp::as_second)
         };
         let is_used = |(id, claim): (usize, &Value)| {
             let pod = self.pods.get(id).cloned().unwrap_or_default();
