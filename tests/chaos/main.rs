@@ -35,7 +35,7 @@ mod verification;
 use std::env;
 use std::path::PathBuf;
 
-use klamm_tests::cluster::Cluster;
+use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::rounds;
 use klamm_tests::{node_process, skip};
@@ -62,6 +62,7 @@ async fn clients_lose_nothing_to_silent_nodes() {
     let test = "clients_lose_nothing_to_silent_nodes";
     let Some(tools) = skip::unless(test, Tools::install().await) else { return };
     run_on_klamm(
+        rig::three(),
         &tools,
         plan(Counts::of(&[(Kind::Pause, 200), (Kind::Mute, 100), (Kind::Deaf, 100), (Kind::Pair, 50)])),
     )
@@ -91,12 +92,11 @@ async fn all_leaders_serve_the_same_after_every_kind_of_fault() {
     let Some(()) = skip::unless(test, klamm_tests::disk::available()) else { return };
     let Some(tools) = skip::unless(test, Tools::install().await) else { return };
     let plan = plan(Counts::of(&Kind::ALL.map(|kind| (kind, 1))));
-    run_on_klamm(&tools, Plan { has_accounts: true, ..plan }).await;
+    run_on_klamm(rig::three(), &tools, Plan { has_accounts: true, ..plan }).await;
 }
 
 /// Proxies and disks are used only if a fault needs them, since they change the measured times.
-async fn run_on_klamm(tools: &Tools, plan: Plan) {
-    let mut spec = rig::three();
+async fn run_on_klamm(mut spec: ClusterSpec, tools: &Tools, plan: Plan) {
     if plan.counts.has_any(&[Kind::Mute, Kind::Deaf, Kind::Pair, Kind::ProxyRestart]) {
         spec = spec.with_network();
     }
@@ -123,7 +123,25 @@ async fn run_on_klamm(tools: &Tools, plan: Plan) {
 async fn clients_lose_nothing_in_four_hundred_faults() {
     let test = "clients_lose_nothing_in_four_hundred_faults";
     let Some(tools) = skip::unless(test, Tools::install().await) else { return };
-    let plan = plan(Counts::of(&[
+    run_on_klamm(rig::three(), &tools, plan(four_hundred_faults())).await;
+}
+
+/// The nodes' files have only ids, addresses and directories, and each node loses its disk at least once.
+#[ignore = "takes half an hour"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_settings_lose_nothing_in_four_hundred_faults() {
+    let test = "default_settings_lose_nothing_in_four_hundred_faults";
+    let Some(tools) = skip::unless(test, Tools::install().await) else { return };
+    let spec = ClusterSpec::default();
+    let mut plan = plan(four_hundred_faults());
+    plan.counts.raise_to(Kind::Wipe, spec.nodes.into());
+    // The test above may run at the same time.
+    plan.lines.set_extension("defaults.jsonl");
+    run_on_klamm(spec, &tools, plan).await;
+}
+
+fn four_hundred_faults() -> Counts {
+    Counts::of(&[
         (Kind::Calm, 20),
         (Kind::Leader, 200),
         (Kind::Follower, 50),
@@ -131,8 +149,7 @@ async fn clients_lose_nothing_in_four_hundred_faults() {
         (Kind::Term, 50),
         (Kind::Pause, 30),
         (Kind::Wipe, 10),
-    ]));
-    run_on_klamm(&tools, plan).await;
+    ])
 }
 
 /// The same driver, for comparison.

@@ -63,16 +63,21 @@ pub(crate) struct Rig {
     pub(crate) server: Server,
     /// When a node that came back is settled.
     settled: BTreeMap<u16, Instant>,
+    /// How many disks have been wiped. The nodes take turns, so that three wipes cover every disk.
+    wipes: usize,
 }
 
 impl Rig {
-    /// Creates the topic on nodes that serve.
+    /// Creates the topic on nodes that serve. Their settings must give it three replicas.
     pub(crate) async fn new(server: Server) -> Self {
         let count = i32::try_from(PARTITIONS).unwrap();
-        let topic =
-            NewTopic { partitions: Some(count), replication_factor: Some(3), ..NewTopic::named(TOPIC) };
-        setup::create_topic(&server.admin(), topic).await;
-        Self { frozen: None, server, settled: BTreeMap::new() }
+        let admin = server.admin();
+        setup::create_topic(&admin, NewTopic { partitions: Some(count), ..NewTopic::named(TOPIC) }).await;
+        // This must be checked now, because `arrange` would add missing replicas.
+        for partition in admin.wait_for_leaders(TOPIC).await.unwrap().partitions {
+            assert_eq!(partition.replicas.len(), 3, "the replication factor of a new topic: {partition:?}");
+        }
+        Self { frozen: None, server, settled: BTreeMap::new(), wipes: 0 }
     }
 
     /// The partitions as one particular node reports them.
@@ -141,6 +146,7 @@ impl Rig {
                 Kind::LeaderAndController | Kind::StuckControl => *id == active && !idle.contains(id),
                 Kind::Leader | Kind::Pair => *id != active && !idle.contains(id),
                 Kind::Follower => *id != active,
+                Kind::Wipe => *id == ids[self.wipes % ids.len()] && !idle.contains(id),
                 _ => !idle.contains(id),
             };
             let victims: Vec<u16> = ids.iter().copied().filter(may_be_victim).collect();
@@ -260,6 +266,7 @@ impl Rig {
                 self.server.restart(victim);
             }
             Kind::Wipe => {
+                self.wipes += 1;
                 // Kafka would need to be formatted again.
                 super::replicas::wipe(&self.server.klamm().home(victim).join("data"));
                 self.server.restart(victim);

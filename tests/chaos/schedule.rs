@@ -155,6 +155,11 @@ impl Counts {
         Self(counts.iter().copied().collect())
     }
 
+    pub(crate) fn raise_to(&mut self, kind: Kind, least: usize) {
+        let count = self.0.entry(kind).or_default();
+        *count = least.max(*count);
+    }
+
     pub(crate) fn has_any(&self, kinds: &[Kind]) -> bool {
         kinds.iter().any(|kind| self.0.contains_key(kind))
     }
