@@ -6,6 +6,7 @@
   <artifactId>connect</artifactId>
   <version>1</version>
   <properties>
+    <maven.compiler.release>25</maven.compiler.release>
     <kafka.version>4.3.2</kafka.version>
   </properties>
   <dependencies>

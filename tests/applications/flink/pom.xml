@@ -6,6 +6,7 @@
   <artifactId>flink</artifactId>
   <version>1</version>
   <properties>
+    <maven.compiler.release>25</maven.compiler.release>
     <flink.version>2.2.1</flink.version>
   </properties>
   <dependencies>

@@ -5,6 +5,9 @@
   <groupId>klamm.tests</groupId>
   <artifactId>keycloak</artifactId>
   <version>1</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>org.keycloak</groupId>

@@ -6,6 +6,7 @@
   <artifactId>pinot</artifactId>
   <version>1</version>
   <properties>
+    <maven.compiler.release>25</maven.compiler.release>
     <pinot.version>1.6.1</pinot.version>
   </properties>
   <dependencyManagement>

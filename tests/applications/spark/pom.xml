@@ -6,6 +6,7 @@
   <artifactId>spark</artifactId>
   <version>1</version>
   <properties>
+    <maven.compiler.release>25</maven.compiler.release>
     <spark.version>4.3.0</spark.version>
   </properties>
   <dependencies>

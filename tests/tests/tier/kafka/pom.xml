@@ -6,6 +6,7 @@
   <artifactId>tiered</artifactId>
   <version>1</version>
   <properties>
+    <maven.compiler.release>25</maven.compiler.release>
     <kafka.version>4.4.0</kafka.version>
   </properties>
   <dependencies>
