@@ -435,7 +435,7 @@ async fn wrong_values_stay_in_the_form(anna: &Session<'_>) {
         ("/access/quota", &[("user", "dora"), ("quota", "producer_byte_rate"), ("value", "wrong!")]),
         (
             "/access/quota",
-            &[("user", "User:a"), ("client", "wrong!"), ("quota", "producer_byte_rate"), ("value", "1")],
+            &[("user", "user:a"), ("client", "wrong!"), ("quota", "producer_byte_rate"), ("value", "1")],
         ),
         ("/topics/orders/settings", &[("name", "retention.ms"), ("value", "wrong!"), ("operation", "unset")]),
         ("/topics/orders/settings", &[("name", "retention.ms"), ("value", "wrong!")]),
