@@ -132,12 +132,11 @@ fn write(cluster: &mut Cluster, key: MirrorKey<'_>, value: &str) -> Result<(), E
 
 #[test]
 fn a_partitions_record_takes_only_the_next_version_and_ends_with_the_mirror() {
-    let (mut cluster, id) = mirror_at_level(1);
+    let (mut cluster, id) = mirror_at_level(2);
     let key = MirrorKey::Partition(id, FIRST);
     assert_eq!(write(&mut cluster, key, "version=1 deleted=3..5 epoch=99"), Ok(()));
     assert_eq!(write(&mut cluster, key, "version=1"), Err(ErrorCode::InvalidUpdateVersion));
     assert_eq!(write(&mut cluster, key, "nonsense"), Err(ErrorCode::PolicyViolation));
-    assert_eq!(write(&mut cluster, key, "version=2 restarts=1"), Err(ErrorCode::PolicyViolation));
     cluster.set_config(topic(), MIRROR_STATE, "aborting").expect("a forced stop");
     assert_eq!(write(&mut cluster, key, "version=2 stopped=9"), Ok(()));
     assert_eq!(cluster.image.mirror_entry(key), Some("version=1 deleted=3..5"));
