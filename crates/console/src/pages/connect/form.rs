@@ -292,7 +292,7 @@ mod tests {
         let fields = [("set.a.ms", "1m"), ("set.b.ms", "${env:B}"), ("more", "c.ms=2s")];
         read(fields.into_iter(), &mut config).unwrap();
         assert_eq!(Vec::from_iter(config.values()), ["60000", "${env:B}", "2000"]);
-        read([("set.a.ms", "1w"), ("set.d", "kept")].into_iter(), &mut config).unwrap_err();
-        assert_eq!([&config["a.ms"], &config["d"]], ["1w", "kept"]);
+        read([("set.a.ms", "6M"), ("set.d", "kept")].into_iter(), &mut config).unwrap_err();
+        assert_eq!([&config["a.ms"], &config["d"]], ["6M", "kept"]);
     }
 }
