@@ -8,6 +8,7 @@ use tonic::service::Routes;
 
 use crate::confirmation_service::CoordinatorService;
 use crate::groups::{GroupCoordinator, GroupCoordinatorConfig, ReadPauses};
+use crate::internal_topic::keep_schemas_replicated;
 use crate::share::leader::SharePartitions;
 use crate::share::{
     DeadLetterConfig, DeadLetters, ShareCoordinator, ShareCoordinatorConfig, ShareService, ShareStateClient,
@@ -72,6 +73,10 @@ impl Coordinators {
         let read_pauses = ReadPauses::new(clock);
         broker
             .spawn("the read pauses after undeletes", groups.clone().keep_ending_pauses(read_pauses.clone()));
+
+        let schemas =
+            keep_schemas_replicated(replicas.node_id(), controller.clone(), Arc::clone(&peers.metadata));
+        broker.spawn_on_control("the maintenance of schema topics", schemas);
 
         let metadata = (controller, Arc::clone(&peers.metadata));
         let coordinator = TransactionCoordinator::new(transactions, Arc::clone(&replicas), clock, metadata);

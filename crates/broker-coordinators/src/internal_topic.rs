@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 use self::confirmations::Confirmations;
 use crate::error::CoordinatorError;
 
-pub(crate) use replica_growth::keep_replicated;
+pub(crate) use replica_growth::{keep_replicated, keep_schemas_replicated};
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 

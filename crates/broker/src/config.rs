@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use klamm_metadata::DeletionDefaults;
+use klamm_metadata::BrokerFile;
 use klamm_tier::TierConfig;
 use klamm_types::BrokerId;
 
@@ -77,8 +77,8 @@ impl BrokerConfig {
 
     /// The values in [`properties`](Self::properties) that make the broker delete data, such as the
     /// retention. If another broker has a value that keeps more, that one applies.
-    pub fn deletion_defaults(&self) -> DeletionDefaults {
-        DeletionDefaults::of_file(|name| self.properties.get(name).map(String::as_str))
+    pub fn deletion_defaults(&self) -> BrokerFile {
+        BrokerFile::new(|name| self.properties.get(name).map(String::as_str))
     }
 }
 
@@ -91,6 +91,7 @@ mod tests {
     #[test]
     fn the_built_in_defaults_that_delete_are_those_of_the_table() {
         let of_table = |name: &str| Table::Server.find(name).unwrap().default;
-        assert_eq!(DeletionDefaults::of_file(|_| None), DeletionDefaults::of_file(of_table));
+        let texts = |file: BrokerFile| file.values.iter().collect::<Vec<_>>();
+        assert_eq!(texts(BrokerFile::new(|_| None)), texts(BrokerFile::new(of_table)));
     }
 }

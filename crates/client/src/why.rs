@@ -12,6 +12,7 @@ mod mirrors;
 mod overdue;
 mod remedies;
 mod remedy;
+mod single_copies;
 mod syncs;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,9 @@ pub const MANUAL_PAGE: &str = "docs/operate/findings.md";
 
 /// The code for a partition without a commit, in a group that commits in others.
 pub const GROUP_UNCOMMITTED: &str = "group-uncommitted";
+
+/// The code for topics with one replica in a cluster of several brokers.
+pub const SINGLE_REPLICA: &str = "single-replica";
 
 /// How bad a finding is. The worst severity sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,7 +92,8 @@ impl Finding {
     /// Whether nothing is known to have failed, as with a quota that takes effect. It fails no command, and explains no
     /// other symptom.
     pub fn is_notice(&self) -> bool {
-        self.code == GROUP_UNCOMMITTED || AlarmCode::from_name(&self.code).is_some_and(AlarmCode::is_notice)
+        [GROUP_UNCOMMITTED, SINGLE_REPLICA].contains(&self.code.as_str())
+            || AlarmCode::from_name(&self.code).is_some_and(AlarmCode::is_notice)
     }
 
     /// The advice and the remedies as lines of text.
@@ -120,6 +125,7 @@ impl Facts {
         findings
             .extend(causes::unseen(self, findings.iter().any(|finding| finding.code == causes::NO_QUORUM)));
         findings.extend(mirrors::find(self, !findings.iter().all(Finding::is_notice)));
+        findings.extend(single_copies::find(self));
         findings
     }
 }

@@ -1,10 +1,12 @@
 //! The rule by which the brokers' files change the cluster's [defaults](DeletionDefaults)
 //! (`one-default-holds`): a value is adopted when a broker changes to it, and all registered brokers then have it.
-//! A longer retention is adopted whenever they all keep at least as much.
+//! A longer retention is adopted whenever they all keep at least as much, and a missing line never shortens it.
 
 use std::collections::BTreeMap;
 
-use klamm_metadata::{ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage};
+use klamm_metadata::{
+    BrokerFile, ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MinIsr,
+};
 use klamm_types::BrokerId;
 
 use crate::ControlConfig;
@@ -17,20 +19,22 @@ pub(crate) fn after_step(
     image: &MetadataImage,
     config: &ControlConfig,
 ) -> BTreeMap<String, Option<String>> {
-    let files: Option<Vec<_>> = image.cluster.brokers().map(|broker| file_of(image, broker.id)).collect();
+    let files: Option<Vec<_>> =
+        image.cluster.brokers().map(|broker| file_of(image, broker.id, config)).collect();
     let Some(files) = files.filter(|files| !files.is_empty() && image.features.is_finalized_for_0_5()) else {
         return BTreeMap::new();
     };
     let is_provisional = is_provisional(image);
     let (stored, declined) = match image.stored_defaults().filter(|_| !is_provisional) {
-        Some(stored) => adopt(before, image, stored, &files),
+        Some(stored) => {
+            let earlier = image.cluster.brokers().filter_map(|broker| file_of(before, broker.id, config));
+            adopt(image, stored, &earlier.collect::<Vec<_>>(), &files)
+        }
         None => {
+            let values: Vec<_> = files.iter().map(|file| file.values).collect();
             let first =
-                if is_provisional { DeletionDefaults::commonest(&files) } else { migrated(image, config) };
-            // Kafka takes the cluster's minimum from the controller's file, in
-            // `ConfigurationControlManager.maybeGenerateElrSafetyRecords`. So the brokers' files may lack it.
-            let minimum = format!("{MIN_INSYNC_REPLICAS}={}", config.min_insync_replicas);
-            (first.longest(DeletionDefaults::parse(&minimum)), DeletionDefaults::default())
+                if is_provisional { DeletionDefaults::commonest(&values) } else { migrated(image, config) };
+            (first.longest(minimum_of_controller(config)), DeletionDefaults::default())
         }
     };
     let values = [
@@ -41,9 +45,20 @@ pub(crate) fn after_step(
     values.map(|(key, value)| (key.text().to_owned(), value)).into()
 }
 
-fn file_of(image: &MetadataImage, broker: BrokerId) -> Option<DeletionDefaults> {
-    let file = DeletionDefaults::parse(image.reported_defaults_of(broker)?);
-    Some(image.with_own_dynamic(DefaultsOwner::Broker(broker), file))
+/// The file of a broker, with the settings that count as its lines.
+fn file_of(image: &MetadataImage, broker: BrokerId, config: &ControlConfig) -> Option<BrokerFile> {
+    let mut file = image.reported_file(broker)?;
+    if file.values.min_isr() == Some(MinIsr::Unset) {
+        file = file.with(minimum_of_controller(config));
+    }
+    Some(file.with(image.dynamic_defaults(&ConfigResource::Broker(broker))))
+}
+
+/// Kafka takes the cluster's minimum from the controller's file, in
+/// `ConfigurationControlManager.maybeGenerateElrSafetyRecords`. So the brokers' files may lack it.
+fn minimum_of_controller(config: &ControlConfig) -> DeletionDefaults {
+    let line = config.min_insync_replicas.map(|minimum| format!("{MIN_INSYNC_REPLICAS}={minimum}"));
+    DeletionDefaults::parse(&line.unwrap_or_default())
 }
 
 fn entry(image: &MetadataImage, key: ClusterStateKey) -> Option<&str> {
@@ -70,36 +85,41 @@ fn migrated(image: &MetadataImage, config: &ControlConfig) -> DeletionDefaults {
 /// declined, and stays so if one broker leaves it and returns to it. It is adopted once it is set for all brokers,
 /// so that an operator can remove that setting again.
 fn adopt(
-    before: &MetadataImage,
     image: &MetadataImage,
     stored: DeletionDefaults,
-    files: &[DeletionDefaults],
+    earlier: &[BrokerFile],
+    files: &[BrokerFile],
 ) -> (DeletionDefaults, DeletionDefaults) {
     let declined =
         DeletionDefaults::parse(entry(image, ClusterStateKey::DeclinedDefaults).unwrap_or_default());
-    let agreed = files.iter().copied().reduce(DeletionDefaults::shared_with).unwrap_or_default();
-    let earlier = || image.cluster.brokers().filter_map(|broker| file_of(before, broker.id));
-    let unchanged = earlier().fold(agreed, DeletionDefaults::shared_with);
+    let asked = |file: &BrokerFile| {
+        let shortening = file.omitted.of_retention().without(file.omitted.at_least(stored));
+        file.values.without(shortening)
+    };
+    let values = || files.iter().map(|file| file.values);
+    let shared = values().reduce(DeletionDefaults::shared_with).unwrap_or_default();
+    let agreed = files.iter().map(asked).fold(shared, DeletionDefaults::shared_with);
+    let unchanged = earlier.iter().map(asked).fold(agreed, DeletionDefaults::shared_with);
     // Removing a line that the cluster has not applied does not ask for the built-in value.
-    let of_no_broker = earlier().fold(stored, DeletionDefaults::without);
-    let removed = DeletionDefaults::of_file(|_| None).only_those_of(of_no_broker);
+    let of_no_broker = earlier.iter().map(|file| file.values).fold(stored, DeletionDefaults::without);
+    let removed = DeletionDefaults::BUILT_IN.only_those_of(of_no_broker);
     let new = agreed.without(unchanged).without(declined).without(removed);
     // A dynamic setting of one broker must not raise the stored value, which would outlast that setting.
-    let written = image.cluster.brokers().filter_map(|broker| image.reported_defaults_of(broker.id));
-    let shortest = files
-        .iter()
-        .copied()
-        .chain(written.map(DeletionDefaults::parse))
-        .reduce(DeletionDefaults::shortest)
-        .unwrap_or_default();
+    let written = image.cluster.brokers().filter_map(|broker| Some(image.reported_file(broker.id)?.values));
+    let shortest = values().chain(written).reduce(DeletionDefaults::shortest).unwrap_or_default();
     let longer = shortest.of_retention().at_least(stored).without(left_to_backup(image));
-    let stored = new.or(longer).or(agreed.shared_with(image.cluster_defaults())).or(stored);
-    (stored, agreed.or(declined).without(stored))
+    // Weaker replication than the built-in one lasts only while a file asks for it.
+    let safer =
+        shared.without(shared.of_retention()).shared_with(DeletionDefaults::BUILT_IN).at_least(stored);
+    let stored = new.or(longer).or(safer).or(shared.shared_with(image.cluster_defaults())).or(stored);
+    // Finalizing the upgrade reveals which built-in values are written. That is no change of the files.
+    let seen = if image.features.is_finalized_for_0_7() { agreed } else { shared };
+    (stored, seen.or(declined).without(stored))
 }
 
 /// The built-in values of the settings that come from a restored backup. Files that omit such a setting accept the
 /// backup's value.
 fn left_to_backup(image: &MetadataImage) -> DeletionDefaults {
     let restored = image.reported_defaults().find(|(owner, _)| *owner == DefaultsOwner::Restored);
-    DeletionDefaults::of_file(|_| None).only_those_of(restored.map(|(_, values)| values).unwrap_or_default())
+    DeletionDefaults::BUILT_IN.only_those_of(restored.map(|(_, values)| values).unwrap_or_default())
 }

@@ -8,10 +8,10 @@ use klamm_metadata::FeatureRange;
 pub struct ControlConfig {
     /// `num.partitions`: for topics created without a number of partitions. Default 1, from 1.
     pub num_partitions: u32,
-    /// `default.replication.factor`: for topics created without one. Default 1, from 1.
-    pub default_replication_factor: u16,
-    /// `min.insync.replicas` where neither topic nor cluster has a value. Default 1, from 1.
-    pub min_insync_replicas: u16,
+    /// `default.replication.factor`: for topics created without one. From 1, if it is set.
+    pub default_replication_factor: Option<u16>,
+    /// `min.insync.replicas`, for the brokers whose files have none. From 1, if it is set.
+    pub min_insync_replicas: Option<u16>,
     /// `unclean.leader.election.enable` where neither topic nor cluster has a value, if the brokers agree.
     /// Default false.
     pub unclean_leader_election_enable: bool,
@@ -53,8 +53,8 @@ impl Default for ControlConfig {
     fn default() -> Self {
         Self {
             num_partitions: 1,
-            default_replication_factor: 1,
-            min_insync_replicas: 1,
+            default_replication_factor: None,
+            min_insync_replicas: None,
             unclean_leader_election_enable: false,
             write_caching: false,
             delete_topic_enable: true,
@@ -89,8 +89,8 @@ impl ControlConfig {
     pub fn validate(&self) -> Result<(), ControlConfigError> {
         let from_one = [
             ("num_partitions", self.num_partitions),
-            ("default_replication_factor", u32::from(self.default_replication_factor)),
-            ("min_insync_replicas", u32::from(self.min_insync_replicas)),
+            ("default_replication_factor", self.default_replication_factor.map_or(1, u32::from)),
+            ("min_insync_replicas", self.min_insync_replicas.map_or(1, u32::from)),
             ("session_timeout_ms", self.session_timeout_ms),
             ("heartbeat_interval_ms", self.heartbeat_interval_ms),
             ("tick_gap_max_ms", self.tick_gap_max_ms),

@@ -381,8 +381,7 @@ pub(crate) fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewVal
     let may_change_minimum = match resource {
         ConfigResource::Planner => {
             before.lowest_min_isr() != after.image().lowest_min_isr()
-                || before.stored_default(MIN_INSYNC_REPLICAS)
-                    != after.image().stored_default(MIN_INSYNC_REPLICAS)
+                || before.stored_min_isr() != after.image().stored_min_isr()
         }
         ConfigResource::Topic(name) => {
             min_insync_replicas(&before, config, name) != min_insync_replicas(after.image(), config, name)

@@ -34,7 +34,7 @@ pub struct NewTopic {
     pub token: Option<u64>,
     /// The requesting broker's `num.partitions`; 0 if unknown. It replaces a default of 1.
     pub broker_partitions: u32,
-    /// The same for `default.replication.factor`, if so many brokers are registered.
+    /// The same for `default.replication.factor`; 0 also if it is not set.
     pub broker_replication_factor: u32,
 }
 
@@ -263,10 +263,7 @@ impl ReplicationControl<'_> {
             let default = |own, of_broker: u32| saturated(if own == 1 { of_broker.max(1) } else { own });
             let partitions = default(self.config.num_partitions, topic.broker_partitions);
             let partitions = topic.partitions.unwrap_or(partitions);
-            let fits = topic.broker_replication_factor as usize <= self.image.cluster.brokers().count();
-            let of_broker = if fits { topic.broker_replication_factor } else { 0 };
-            let factor = default(self.config.default_replication_factor.into(), of_broker);
-            let factor = topic.replication_factor.unwrap_or(factor);
+            let factor = topic.replication_factor.unwrap_or_else(|| self.default_replication_factor(topic));
             // If both are wrong, Kafka reports the replication factor.
             let rejected = TopicError::InvalidReplicationFactor { replication_factor: factor };
             let factor = usize::try_from(factor).ok().filter(|factor| *factor > 0).ok_or(rejected)?;
@@ -287,6 +284,16 @@ impl ReplicationControl<'_> {
         let assignments: Vec<_> = assignments.into_iter().map(|(_, replicas)| replicas.clone()).collect();
         let factor = assignments.first().map_or(0, Vec::len);
         self.assign(0, assignments, factor, room)
+    }
+
+    /// A configured factor is never lowered to fit the cluster, because the topic would keep too few replicas.
+    fn default_replication_factor(&self, topic: &NewTopic) -> i32 {
+        match (self.config.default_replication_factor, topic.broker_replication_factor) {
+            (None, 0) => i32::try_from(self.image.safe_replication_factor()).unwrap_or(i32::MAX),
+            // Sample files spell out Kafka's default of 1, which leaves the choice to the broker.
+            (None | Some(1), of_broker @ 1..) => saturated(of_broker),
+            (Some(own), _) => own.into(),
+        }
     }
 
     fn place(

@@ -9,6 +9,7 @@ mod decision;
 mod discovery;
 mod feature_support;
 mod feed;
+mod first_topics;
 mod lifecycle;
 mod partition;
 mod planning;

@@ -70,7 +70,8 @@ pub struct LogConfig {
     /// `min.compaction.lag.ms`: age below which a record is not compacted, at least 0.
     pub min_compaction_lag_ms: i64,
     /// `min.insync.replicas`: replicas that must have a record before `acks=all` is answered, at least 1.
-    pub min_insync_replicas: u32,
+    /// `None` if it depends on the number of replicas.
+    pub min_insync_replicas: Option<u32>,
     /// `klamm.mirror.*`: whether the topic mirrors another cluster.
     pub mirror: MirrorConfig,
     /// `errors.deadletterqueue.group.enable`: share groups may write their dead letters to the topic.

@@ -2,6 +2,7 @@
 
 mod acl_changes;
 mod acl_index;
+mod broker_file;
 mod cluster;
 mod configs;
 mod defaults;
@@ -22,6 +23,7 @@ mod upgrade;
 
 pub use acl_changes::{AclChange, AclDifference, StoredAcl};
 pub use acl_index::{AclIndex, IndexedPattern};
+pub use broker_file::BrokerFile;
 pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
 pub use defaults::{DefaultsOwner, DeletionDefaults, UncleanDefault};

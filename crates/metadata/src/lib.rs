@@ -23,6 +23,7 @@ mod convert;
 mod delta;
 mod image;
 mod local_changes;
+mod min_isr;
 mod partition;
 mod persistent_map;
 mod record;
@@ -54,7 +55,7 @@ pub use image::{
     UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, is_network_acl, supported_features, validation_switch,
 };
 pub use image::{AclChange, AclDifference, StoredAcl, Undeletion};
-pub use image::{DefaultsOwner, DeletionDefaults, UncleanDefault};
+pub use image::{BrokerFile, DefaultsOwner, DeletionDefaults, UncleanDefault};
 pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, RegistryFact};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{MIGRATED_LEVELS, MissingUpgradeStep, is_irreversible};
@@ -62,6 +63,7 @@ pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied,
 pub use image::{TrashImage, TrashedTopic};
 pub use image::{is_used_store_entry, unreadable_store_key, used_store_entry};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};
+pub use min_isr::{MinIsr, SAFE_REPLICATION_FACTOR};
 pub use partition::{
     LeaderRecovery, MoveReason, PartitionChanged, PartitionError, PartitionRegistration, PlannerFlags,
 };

@@ -166,9 +166,15 @@ impl PartitionRegistration {
         self.replicas.iter().copied().filter(|r| !self.removing.contains(r)).collect()
     }
 
-    /// The configured minimum, limited to the number of replicas and at least one.
-    pub fn effective_min_isr(&self, configured: usize) -> usize {
-        configured.min(self.replicas.len()).max(1)
+    /// The number of replicas without those that a reassignment is adding.
+    pub fn replication_factor(&self) -> usize {
+        self.replicas.len().saturating_sub(self.adding.len())
+    }
+
+    /// The configured minimum, limited to the number of replicas and at least one. An unset one rises only when a
+    /// reassignment is complete, so that writes do not wait for the new replicas.
+    pub fn effective_min_isr(&self, configured: crate::MinIsr) -> usize {
+        configured.for_factor(self.replication_factor()).min(self.replicas.len()).max(1)
     }
 
     /// Checks the invariants that do not depend on settings or on other metadata.

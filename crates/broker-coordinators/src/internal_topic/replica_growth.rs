@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use klamm_broker::controller::client::{ControllerApi, ControllerClient};
 use klamm_broker::metadata::MetadataCache;
-use klamm_metadata::{ConfigResource, MetadataImage, TopicImage};
+use klamm_metadata::{ConfigResource, MetadataImage, MinIsr, SAFE_REPLICATION_FACTOR, TopicImage};
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::{
     AlterConfigs, AlterReassignments, AlterResource, ConfigOperation, PartitionReference, Reassignment,
@@ -39,36 +39,70 @@ pub(crate) async fn keep_replicated(
         applied_offset = metadata.applied_past(applied_offset).await;
         tokio::time::sleep(SETTLE_TIME).await;
         let image = metadata.image();
-        let Some(topic) = image.topics.topic_by_name(&config.name) else { continue };
-        if topic.partition(PartitionId(0)).and_then(|first| first.leader) != Some(node) {
-            continue;
+        if let Some(topic) = image.topics.topic_by_name(&config.name).filter(|topic| is_led_by(topic, node)) {
+            grow(&controller, topic, &image, config.replication_factor, config.min_insync_replicas).await;
         }
-        let grown = grown_partitions(topic, &image, config.replication_factor);
-        if grown.is_empty() {
-            if let Some(minimum) = raised_minimum(topic, &image, &config) {
-                set_minimum(&controller, topic, minimum).await;
-            }
-            continue;
+    }
+}
+
+/// The same for the topics of schema registries, without which no record that has a schema can be decoded.
+pub(crate) async fn keep_schemas_replicated(
+    node: BrokerId,
+    controller: ControllerClient,
+    metadata: Arc<MetadataCache>,
+) {
+    let mut applied_offset = metadata.applied_offset();
+    loop {
+        applied_offset = metadata.applied_past(applied_offset).await;
+        tokio::time::sleep(SETTLE_TIME).await;
+        let image = metadata.image();
+        let topics: Vec<_> = image.schema_topics().filter(|topic| is_led_by(topic, node)).collect();
+        for topic in topics {
+            let replicas = topic.partitions().map(|(_, partition)| partition.replication_factor()).min();
+            let minimum = MinIsr::Unset.for_factor(replicas.unwrap_or(1));
+            let factor = i32::try_from(SAFE_REPLICATION_FACTOR).unwrap_or(i32::MAX);
+            grow(&controller, topic, &image, factor, i32::try_from(minimum).ok()).await;
         }
-        tracing::info!(topic = %config.name, partitions = grown.len(), "adding replicas, as the cluster has grown");
-        let partitions = grown.into_iter().map(|(partition, replicas)| Reassignment {
-            partition: Some(PartitionReference { topic: topic.name.to_string(), partition_id: partition.0 }),
-            replicas: Some(BrokerIds { ids: replicas.iter().map(|broker| broker.0).collect() }),
-        });
-        let change =
-            AlterReassignments { partitions: partitions.collect(), allow_replication_factor_change: true };
-        if let Err(error) = controller.submit(Change::AlterReassignments(change), CHANGE_TIMEOUT).await {
-            tracing::warn!(topic = %config.name, %error, "cannot add replicas");
+    }
+}
+
+fn is_led_by(topic: &TopicImage, node: BrokerId) -> bool {
+    topic.partition(PartitionId(0)).and_then(|first| first.leader) == Some(node)
+}
+
+/// Adds the missing replicas, or else raises `min.insync.replicas` to `minimum`.
+async fn grow(
+    controller: &ControllerClient,
+    topic: &TopicImage,
+    image: &MetadataImage,
+    replication_factor: i32,
+    minimum: Option<i32>,
+) {
+    let grown = grown_partitions(topic, image, replication_factor);
+    if grown.is_empty() {
+        if let Some(minimum) = raised_minimum(topic, image, minimum) {
+            set_minimum(controller, topic, minimum).await;
         }
+        return;
+    }
+    tracing::info!(topic = %topic.name, partitions = grown.len(), "adding replicas, as the cluster has grown");
+    let partitions = grown.into_iter().map(|(partition, replicas)| Reassignment {
+        partition: Some(PartitionReference { topic: topic.name.to_string(), partition_id: partition.0 }),
+        replicas: Some(BrokerIds { ids: replicas.iter().map(|broker| broker.0).collect() }),
+    });
+    let change =
+        AlterReassignments { partitions: partitions.collect(), allow_replication_factor_change: true };
+    if let Err(error) = controller.submit(Change::AlterReassignments(change), CHANGE_TIMEOUT).await {
+        tracing::warn!(topic = %topic.name, %error, "cannot add replicas");
     }
 }
 
 /// The `min.insync.replicas` that the topic should have, if it has a lower one and all its replicas are in
 /// sync. Raised earlier, it would stop all writes until the new replicas have caught up.
-fn raised_minimum(topic: &TopicImage, image: &MetadataImage, config: &InternalTopicConfig) -> Option<usize> {
+fn raised_minimum(topic: &TopicImage, image: &MetadataImage, wanted: Option<i32>) -> Option<usize> {
     let current = image.configs.value(&ConfigResource::Topic(topic.name.clone()), MIN_INSYNC_REPLICAS)?;
     let current: usize = current.trim().parse().ok()?;
-    let mut minimum = usize::try_from(config.min_insync_replicas?).ok()?;
+    let mut minimum = usize::try_from(wanted?).ok()?;
     for (_, partition) in topic.partitions() {
         if partition.isr.len() < partition.replicas.len() {
             return None;
@@ -105,8 +139,12 @@ fn grown_partitions(
     image: &MetadataImage,
     replication_factor: i32,
 ) -> Vec<(PartitionId, Vec<BrokerId>)> {
-    let mut replica_counts: BTreeMap<BrokerId, usize> =
-        image.cluster.brokers().filter(|broker| broker.is_active()).map(|broker| (broker.id, 0)).collect();
+    let mut replica_counts: BTreeMap<BrokerId, usize> = image
+        .cluster
+        .brokers()
+        .filter(|broker| broker.is_active() && image.takes_replicas(broker.id))
+        .map(|broker| (broker.id, 0))
+        .collect();
     let wanted = usize::try_from(replication_factor).unwrap_or(1).min(replica_counts.len());
     for replica in topic.partitions().flat_map(|(_, partition)| &partition.replicas) {
         if let Some(count) = replica_counts.get_mut(replica) {
@@ -235,7 +273,8 @@ mod tests {
                 },
             ]);
             let image = image_of(&records);
-            let raised = raised_minimum(image.topics.topic(TOPIC).unwrap(), &image, &config);
+            let raised =
+                raised_minimum(image.topics.topic(TOPIC).unwrap(), &image, config.min_insync_replicas);
             assert_eq!(raised, expected, "{current}, {in_sync} of {replicas} in sync");
         }
     }

@@ -1,8 +1,8 @@
 //! The alarms of a broker whose own defaults differ from the cluster's.
 
 use klamm_metadata::{
-    ConfigResource, DELETION_VERSION, DefaultsOwner, DeletionDefaults, MetadataImage, RELEASE_0_5_LEVEL,
-    UncleanDefault,
+    BrokerFile, ConfigResource, DELETION_VERSION, DefaultsOwner, DeletionDefaults, MetadataImage, MinIsr,
+    RELEASE_0_5_LEVEL, UncleanDefault,
 };
 use klamm_types::{Alarm, AlarmCode, BrokerId};
 
@@ -10,15 +10,12 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// Returns the alarms about the settings in which `broker` does not apply its own value.
-pub(super) fn differing_defaults(
-    image: &MetadataImage,
-    broker: BrokerId,
-    file: DeletionDefaults,
-) -> Vec<Alarm> {
-    if image.reported_defaults_of(broker).map(DeletionDefaults::parse) != Some(file) {
+pub(super) fn differing_defaults(image: &MetadataImage, broker: BrokerId, file: BrokerFile) -> Vec<Alarm> {
+    if !image.has_file(broker, file) {
         // The cluster may yet adopt the file.
         return Vec::new();
     }
+    let file = image.interpret(file).values;
     let of_all = image.dynamic_defaults(&ConfigResource::BrokerDefault);
     // Only the broker that causes an extension reports it.
     let extended = image.extended_defaults();
@@ -29,13 +26,12 @@ pub(super) fn differing_defaults(
     // During a rolling change some broker still has the cluster's value.
     let of_no_broker = of_brokers.iter().copied().fold(applied, DeletionDefaults::without);
     let not_applied = differing.only_those_of(of_no_broker.without(of_all));
-    let is_line_ignored = image.features.is_finalized_for_0_5()
-        && !not_applied.without(DeletionDefaults::of_file(|_| None)).is_empty();
+    let is_line_ignored = image.features.is_finalized_for_0_5() && !not_applied.without_built_in().is_empty();
     let fails_health =
         is_line_ignored || keeps_for_removed_broker(image, applied.only_those_of(not_applied), &of_brokers);
     // The command of an alarm must delete nothing, and must not override a longer retention that a broker sets.
     let safe = not_applied.at_least(applied).or(applied);
-    let chosen = of_brokers.iter().map(|values| values.without(DeletionDefaults::of_file(|_| None)));
+    let chosen = of_brokers.iter().map(|values| values.without_built_in());
     let safe = chosen.fold(safe, |safe, values| values.of_retention().at_least(safe).or(safe));
     let dynamic = image.dynamic_defaults(&ConfigResource::Broker(broker));
     let dynamic = differing.without(not_applied).shared_with(dynamic);
@@ -44,8 +40,8 @@ pub(super) fn differing_defaults(
     let alarm = |code, own: DeletionDefaults, advice: &str, command: String| {
         let message = format!(
             "has {}, but the cluster applies {}{advice}",
-            pairs(own),
-            pairs(applied.only_those_of(own))
+            described(own),
+            described(applied.only_those_of(own))
         );
         (!own.is_empty()).then(|| Alarm::new(code, message).with_command(command))
     };
@@ -55,7 +51,7 @@ pub(super) fn differing_defaults(
             if fails_health { AlarmCode::DefaultsNotApplied } else { AlarmCode::DefaultsDiffer },
             not_applied,
             &format!(
-                ", which no broker has, such as the value of a removed broker or of a backup; `{}` applies this \
+                ", which no broker has, such as the value of a removed line or broker, or of a backup; `{}` applies this \
                  broker's, and with --dry-run says what that deletes",
                 set(not_applied)
             ),
@@ -83,7 +79,7 @@ pub(super) fn differing_defaults(
 /// The values that each broker would apply by itself.
 fn of_registered_brokers(image: &MetadataImage) -> Vec<DeletionDefaults> {
     let of_brokers = image.cluster.brokers().filter_map(|known| {
-        let file = DeletionDefaults::parse(image.reported_defaults_of(known.id)?);
+        let file = image.reported_file(known.id)?.values;
         Some(image.with_dynamic(DefaultsOwner::Broker(known.id), file))
     });
     of_brokers.collect()
@@ -98,7 +94,7 @@ fn keeps_for_removed_broker(
 ) -> bool {
     let is_upgraded = image.cluster.brokers().all(|broker| {
         broker.feature(DELETION_VERSION).is_some_and(|range| range.supports(RELEASE_0_5_LEVEL))
-            && image.reported_defaults_of(broker.id).is_some()
+            && image.reported_file(broker.id).is_some()
     });
     let restored = image.reported_defaults().filter(|(owner, _)| *owner == DefaultsOwner::Restored);
     let wanted = of_brokers.iter().copied().chain(restored.map(|(_, values)| values));
@@ -122,7 +118,7 @@ fn of_extension(image: &MetadataImage, broker: BrokerId, extended: DeletionDefau
 /// An operator who raises a value in all files may have forgotten the dynamic setting that overrides them.
 fn of_override(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
     let of_all = image.dynamic_defaults(&ConfigResource::BrokerDefault);
-    let adopted = file.without(DeletionDefaults::of_file(|_| None)).shared_with(image.stored_defaults()?);
+    let adopted = file.without_built_in().shared_with(image.stored_defaults()?);
     let longer = adopted.only_those_of(of_all).at_least(of_all).without(of_all);
     let message = format!(
         "has {}, but the dynamic setting {} of all brokers overrides that and retains less data; correct the files, or \
@@ -158,7 +154,16 @@ fn names(values: DeletionDefaults) -> String {
 
 /// The values as arguments of a command.
 fn pairs(values: DeletionDefaults) -> String {
-    values.to_string().replace(';', " ")
+    values.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+}
+
+/// The values for a message, which tells an unset minimum from one of 2.
+fn described(values: DeletionDefaults) -> String {
+    let text = pairs(values);
+    match values.min_isr() {
+        Some(MinIsr::Unset) => text.replace("min.insync.replicas=2", "the default min.insync.replicas"),
+        _ => text,
+    }
 }
 
 #[cfg(test)]
@@ -175,8 +180,8 @@ mod tests {
     const REMOVED: DefaultsOwner = DefaultsOwner::Broker(BrokerId(2));
     const FOREVER: &str = "log.retention.ms=-1";
 
-    fn file(line: &str) -> DeletionDefaults {
-        DeletionDefaults::parse(line).or(DeletionDefaults::of_file(|_| None))
+    fn file(line: &str) -> BrokerFile {
+        MetadataImage::empty().interpret(BrokerFile::new(|_| None).with(DeletionDefaults::parse(line)))
     }
 
     fn setting(resource: ConfigResource, key: &str, value: &str) -> MetadataRecord {
@@ -200,8 +205,8 @@ mod tests {
         let mut delta = MetadataDelta::new(MetadataImage::empty());
         delta.replay(&MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.into(), level }).unwrap();
         delta.replay(&MetadataRecord::BrokerRegistered(registration)).unwrap();
-        delta.replay(&file(own).record(DefaultsOwner::Broker(BROKER))).unwrap();
-        delta.replay(&file(applied).record(origin)).unwrap();
+        delta.replay(&file(own).record(BROKER)).unwrap();
+        delta.replay(&file(applied).values.record(origin)).unwrap();
         if level == RELEASE_0_5_LEVEL {
             let key = ClusterStateKey::ClusterDefaults.text();
             delta.replay(&setting(ConfigResource::Planner, key, &file(applied).to_string())).unwrap();

@@ -325,7 +325,14 @@ impl Links {
 }
 
 fn controller_client(options: &BrokerOptions, identity: &NodeIdentity) -> ControllerClient {
-    let config = ControllerClientConfig::new(identity.clone(), options.quorum.clone());
+    let own = |name: &str| {
+        options.config.properties.get(name).and_then(|text: &String| text.trim().parse().ok()).unwrap_or(0)
+    };
+    let config = ControllerClientConfig {
+        num_partitions: own("num.partitions"),
+        default_replication_factor: own("default.replication.factor"),
+        ..ControllerClientConfig::new(identity.clone(), options.quorum.clone())
+    };
     ControllerClient::new(config, options.controller_channels.clone())
 }
 

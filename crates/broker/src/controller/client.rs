@@ -42,13 +42,24 @@ pub struct ControllerClientConfig {
     /// The first and the longest pause between two rounds of asking. Default 5 and 50 ms: a failover waits
     /// for them.
     pub pauses: (Duration, Duration),
+    /// This broker's `num.partitions`, which goes with every topic that it creates; 0 if it is not set.
+    pub num_partitions: u32,
+    /// The same for `default.replication.factor`.
+    pub default_replication_factor: u32,
 }
 
 impl ControllerClientConfig {
     /// Default options with these controllers.
     pub fn new(identity: NodeIdentity, quorum: Vec<NodeAddress>) -> Self {
         let pauses = (Duration::from_millis(5), Duration::from_millis(50));
-        Self { identity, quorum, attempt_timeout: Duration::from_secs(1), pauses }
+        Self {
+            identity,
+            quorum,
+            attempt_timeout: Duration::from_secs(1),
+            pauses,
+            num_partitions: 0,
+            default_replication_factor: 0,
+        }
     }
 }
 

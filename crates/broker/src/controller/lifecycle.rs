@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use klamm_metadata::DeletionDefaults;
+use klamm_metadata::BrokerFile;
 use klamm_rpc::Deadline;
 use klamm_types::BrokerEpoch;
 use tokio::sync::watch;
@@ -88,7 +88,7 @@ pub struct LifecycleOptions {
     /// The broker's data for its registration.
     pub facts: RegistrationFacts,
     /// The values in the broker's configuration file that make it delete data. Heartbeats report them.
-    pub defaults: DeletionDefaults,
+    pub defaults: BrokerFile,
     pub client: ControllerClient,
     /// Has the applied metadata offset, which heartbeats report.
     pub cache: Arc<MetadataCache>,

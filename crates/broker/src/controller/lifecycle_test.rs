@@ -60,7 +60,7 @@ impl Broker {
         let cache = Arc::new(MetadataCache::new());
         let lifecycle = BrokerLifecycle::start(LifecycleOptions {
             facts,
-            defaults: DeletionDefaults::default(),
+            defaults: BrokerFile::default(),
             client: client_of(nodes),
             cache: Arc::clone(&cache),
             incarnations: Box::new(begun.clone()),

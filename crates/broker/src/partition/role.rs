@@ -132,7 +132,9 @@ fn epoch_start(replica: &Replica, registration: &Registration) -> Offset {
 impl PartitionHandle {
     /// Publishes the role if it has changed, and wakes the waiters concerned.
     pub(super) fn publish_role(&self, state: &State) {
-        let config_minimum = self.effective_minimum(state);
+        let config = state.replica.config();
+        let effective = |known: &Registration| known.effective_min_in_sync_replicas(config);
+        let config_minimum = state.replica.registration().map_or(config.min_in_sync_replicas, effective);
         let node = self.context.node;
         let mut new = Role::of(&state.replica, node, config_minimum);
         let old = self.role.load();
@@ -146,11 +148,6 @@ impl PartitionHandle {
         if is_new_role {
             self.waiters.wake(super::Interest::Committed);
         }
-    }
-
-    fn effective_minimum(&self, state: &State) -> usize {
-        let minimum = usize::try_from(self.log.config().min_insync_replicas).unwrap_or(usize::MAX);
-        state.replica.registration().map_or(minimum, |known| minimum.min(known.replicas.len()).max(1))
     }
 
     fn count_isr_change(&self, old: &Role, new: &Role) {

@@ -332,7 +332,7 @@ impl ReplicaManager {
         else {
             return;
         };
-        let config = self.replica_config(&partition.log().config());
+        let config = self.replica_config(&partition.log().config(), new);
         if let Some(undeletion) = image.undeletion(key.0) {
             partition.log().set_undelete_epoch(undeletion.leader_epoch);
             partition.log().keep_tombstones(undeletion.retention_pause.is_some());

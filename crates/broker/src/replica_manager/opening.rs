@@ -52,7 +52,7 @@ impl ReplicaManager {
             context: Arc::clone(&self.context),
             timers: self.timers.clone(),
             broker_epoch: self.broker_epoch(),
-            config: self.replica_config(&config),
+            config: self.replica_config(&config, &change.new),
         };
         PartitionHandle::open(change.topic, log, flush_queue, setup).map_err(|error| error.to_string())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use klamm_log::LogConfig;
-use klamm_metadata::{ConfigResource, DeletionDefaults, MetadataImage};
+use klamm_metadata::{ConfigResource, DeletionDefaults, MetadataImage, MinIsr, PartitionRegistration};
 use klamm_replica::{Durability, ReplicaConfig};
 use klamm_types::TopicName;
 
@@ -40,10 +40,14 @@ impl ReplicaManager {
     /// nevertheless, only that value is ignored.
     fn topic_defaults(&self, image: &MetadataImage) -> LogConfig {
         let mut properties = self.properties(image);
-        properties.extend(self.deletion_defaults(image).iter().map(|(name, value)| (name.to_owned(), value)));
-        let (config, errors) = LogConfig::from_kept_broker_properties(&properties);
+        let of_cluster = self.deletion_defaults(image);
+        properties.extend(of_cluster.iter().map(|(name, value)| (name.to_owned(), value)));
+        let (mut config, errors) = LogConfig::from_kept_broker_properties(&properties);
         for error in errors {
             tracing::error!(%error, "ignoring invalid broker setting");
+        }
+        if of_cluster.min_isr() == Some(MinIsr::Unset) {
+            config.min_insync_replicas = None;
         }
         config
     }
@@ -65,10 +69,16 @@ impl ReplicaManager {
         }
     }
 
-    pub(super) fn replica_config(&self, config: &LogConfig) -> ReplicaConfig {
+    pub(super) fn replica_config(
+        &self,
+        config: &LogConfig,
+        partition: &PartitionRegistration,
+    ) -> ReplicaConfig {
+        let minimum =
+            config.min_insync_replicas.map_or(MinIsr::Unset, |minimum| MinIsr::Set(minimum as usize));
         ReplicaConfig {
             durability: if config.write_caching { Durability::PageCache } else { Durability::Flushed },
-            min_in_sync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(usize::MAX),
+            min_in_sync_replicas: minimum.for_factor(partition.replication_factor()),
             replica_lag_time_max_ms: self.config.replica_lag_time_max_ms,
         }
     }

@@ -371,3 +371,14 @@ fn a_mirror_has_its_worst_finding_if_its_partition_is_asked_about() {
     let silent = Facts { mirrors: Err(Missing::Silent("no response".to_owned())), ..facts(&[1, 2, 3]) };
     assert_eq!(codes(&silent), ["unseen"]);
 }
+
+#[test]
+fn a_topic_with_one_replica_is_a_notice_only_beside_other_brokers() {
+    let mut facts = facts(&[1]);
+    Arc::make_mut(&mut facts.topics[0]).partitions[0].replicas = ids(&[1]);
+    let [finding] = &facts.findings()[..] else { panic!("one finding") };
+    assert!(finding.is_notice());
+    assert_eq!(finding.command, "klamm topic alter --replication-factor 3 -- t");
+    facts.cluster.brokers.truncate(1);
+    assert!(facts.findings().iter().all(|finding| finding.code != SINGLE_REPLICA));
+}

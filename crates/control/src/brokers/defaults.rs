@@ -2,8 +2,8 @@
 //! what follows from them for the cluster.
 
 use klamm_metadata::{
-    ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MetadataRecord,
-    UncleanDefault,
+    BrokerFile, ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage,
+    MetadataRecord, UncleanDefault,
 };
 use klamm_types::{BrokerEpoch, BrokerId};
 
@@ -27,14 +27,14 @@ impl<'a> DefaultsControl<'a> {
         &self,
         broker: BrokerId,
         epoch: BrokerEpoch,
-        file: DeletionDefaults,
+        file: BrokerFile,
         config: &ControlConfig,
     ) -> ControlResult<()> {
         let is_current = self.image.cluster.broker(broker).is_some_and(|known| known.epoch == epoch);
-        let is_stored = self.image.reported_defaults_of(broker).map(DeletionDefaults::parse) == Some(file);
+        let is_stored = self.image.has_file(broker, file);
         let mut draft = Draft::new(self.image);
-        if is_current && !is_stored && !file.is_empty() && goals::is_available(self.image) {
-            let record = file.record(DefaultsOwner::Broker(broker));
+        if is_current && !is_stored && !file.values.is_empty() && goals::is_available(self.image) {
+            let record = self.image.interpret(file).record(broker);
             let mut reported = Draft::new(self.image);
             reported.push(record.clone());
             follow_files(&mut draft, reported.image(), config);
@@ -135,9 +135,11 @@ fn forget_removed(draft: &mut Draft) {
 
 fn lowest_min_isr(image: &MetadataImage, config: &ControlConfig) -> Option<u16> {
     let of_brokers = image.cluster.brokers().filter_map(|broker| {
-        DeletionDefaults::parse(image.reported_defaults_of(broker.id)?).min_insync_replicas()
+        let minimum = image.reported_file(broker.id)?.values.min_isr()?;
+        u16::try_from(minimum.for_factor(1)).ok()
     });
-    of_brokers.min().filter(|lowest| *lowest < config.min_insync_replicas)
+    let of_controller = config.min_insync_replicas?;
+    of_brokers.min().filter(|lowest| *lowest < of_controller)
 }
 
 fn unclean_default(image: &MetadataImage, config: &ControlConfig) -> Option<UncleanDefault> {

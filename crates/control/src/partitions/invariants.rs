@@ -1,6 +1,6 @@
 //! Invariants of every partition after every decision. See `docs/internals/invariants.md`.
 
-use klamm_metadata::{MetadataImage, PartitionRegistration};
+use klamm_metadata::{MetadataImage, MinIsr, PartitionRegistration};
 
 use crate::ControlConfig;
 use crate::partitions::settings::min_insync_replicas;
@@ -10,7 +10,7 @@ use crate::partitions::settings::min_insync_replicas;
 ///
 /// # Panics
 /// If one is violated: the decision was wrong and must not reach the log.
-pub fn check_partition(partition: &PartitionRegistration, min_isr: usize) {
+pub fn check_partition(partition: &PartitionRegistration, min_isr: MinIsr) {
     let PartitionRegistration { isr, elr, last_known_elr, .. } = partition;
     if let Err(broken) = partition.check() {
         panic!("valid-replica-sets: {broken}: {partition:?}");

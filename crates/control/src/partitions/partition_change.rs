@@ -1,6 +1,8 @@
 //! Computes the record that changes a partition from one state to another.
 
-use klamm_metadata::{LeaderRecovery, MetadataRecord, PartitionChanged, PartitionRegistration, TopicsImage};
+use klamm_metadata::{
+    LeaderRecovery, MetadataRecord, MinIsr, PartitionChanged, PartitionRegistration, TopicsImage,
+};
 use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicId, mutant};
 
 use crate::partitions::invariants::check_partition;
@@ -42,7 +44,7 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     /// The new state of the partition. `new` copies it from `old`, and callers then change the sets.
     pub(crate) target: PartitionRegistration,
     /// `min.insync.replicas` as configured.
-    pub(crate) min_isr: usize,
+    pub(crate) min_isr: MinIsr,
     pub(crate) election: Election,
     /// A broker that may have lost acknowledged records.
     pub(crate) lossy: Option<BrokerId>,
@@ -101,7 +103,7 @@ impl PartitionChangeBuilder<'_> {
         let replicas = target.target_replicas();
         let isr: Vec<_> =
             target.isr.iter().copied().filter(|member| !target.removing.contains(member)).collect();
-        let enough = self.min_isr.min(replicas.len()).max(1);
+        let enough = self.min_isr.for_factor(replicas.len()).min(replicas.len()).max(1);
         if isr.len() < enough || !target.adding.iter().all(|added| isr.contains(added)) {
             return;
         }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use klamm_metadata::{
-    HISTORY_LEVEL, METADATA_VERSION, MetadataImage, MetadataRecord, PartitionRegistration, TopicImage,
-    UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
+    HISTORY_LEVEL, METADATA_VERSION, MetadataImage, MetadataRecord, MinIsr, PartitionRegistration,
+    TopicImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
 };
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
@@ -29,7 +29,7 @@ pub(crate) struct Located<'a> {
     pub(crate) topic: &'a Arc<TopicImage>,
     pub(crate) partition: PartitionId,
     pub(crate) registration: &'a Arc<PartitionRegistration>,
-    pub(crate) min_isr: usize,
+    pub(crate) min_isr: MinIsr,
 }
 
 impl Located<'_> {

@@ -1,6 +1,6 @@
 //! The topic settings that decisions depend on.
 
-use klamm_metadata::{ConfigResource, FeatureRange, MetadataImage, UncleanDefault};
+use klamm_metadata::{ConfigResource, FeatureRange, MetadataImage, MinIsr, UncleanDefault};
 use klamm_types::{BrokerId, TopicName};
 
 use crate::{ControlConfig, goals};
@@ -17,20 +17,24 @@ pub const WRITE_CACHING: &str = "write.caching";
 /// The broker setting with the default of `write.caching`.
 pub const DEFAULT_WRITE_CACHING: &str = "klamm.write.caching";
 
-/// The value of `key` for `topic`: its own, else the dynamic default of all brokers, else the cluster's
-/// stored default.
-fn value<'a>(image: &'a MetadataImage, topic: &TopicName, key: &str) -> Option<&'a str> {
+/// The value of `key` for `topic`: its own, else the dynamic default of all brokers.
+fn dynamic_value<'a>(image: &'a MetadataImage, topic: &TopicName, key: &str) -> Option<&'a str> {
     let own = image.configs.value(&ConfigResource::Topic(topic.clone()), key);
     own.or_else(|| image.configs.value(&ConfigResource::BrokerDefault, key))
-        .or_else(|| image.stored_default(key))
 }
 
-/// `min.insync.replicas` of `topic`, at least 1, not limited to the number of replicas. Until the cluster
-/// stores a default, the controller's applies, or a broker's if that is lower.
-pub(crate) fn min_insync_replicas(image: &MetadataImage, config: &ControlConfig, topic: &TopicName) -> usize {
-    let own = value(image, topic, MIN_INSYNC_REPLICAS).and_then(|text| text.trim().parse::<u16>().ok());
-    let default = || image.lowest_min_isr().unwrap_or(u16::MAX).min(config.min_insync_replicas);
-    usize::from(own.unwrap_or_else(default).max(1))
+/// `min.insync.replicas` of `topic`. Until the cluster stores a default, the controller's applies, or a broker's if
+/// that is lower: a leader with a higher minimum than the controller's loses nothing.
+pub(crate) fn min_insync_replicas(
+    image: &MetadataImage,
+    config: &ControlConfig,
+    topic: &TopicName,
+) -> MinIsr {
+    let own = dynamic_value(image, topic, MIN_INSYNC_REPLICAS).and_then(|text| text.trim().parse().ok());
+    own.map(MinIsr::Set).or_else(|| image.stored_min_isr()).unwrap_or_else(|| {
+        let of_controller = config.min_insync_replicas.unwrap_or(1);
+        MinIsr::Set(image.lowest_min_isr().unwrap_or(u16::MAX).min(of_controller).into())
+    })
 }
 
 /// `unclean.leader.election.enable` of `topic`. Until the cluster stores a default, all files must allow it.
@@ -39,7 +43,8 @@ pub(crate) fn unclean_election_enabled(
     config: &ControlConfig,
     topic: &TopicName,
 ) -> bool {
-    match value(image, topic, UNCLEAN_LEADER_ELECTION_ENABLE) {
+    let own = dynamic_value(image, topic, UNCLEAN_LEADER_ELECTION_ENABLE);
+    match own.or_else(|| image.stored_default(UNCLEAN_LEADER_ELECTION_ENABLE)) {
         Some(text) => text.trim().eq_ignore_ascii_case("true"),
         None => {
             config.unclean_leader_election_enable

@@ -171,7 +171,8 @@ impl Layout {
             self.partitions.push(Partition {
                 topic: self.topics.len(),
                 id,
-                is_fixed: (known.planner_flags.is_pinned && !situation.unpins) || replicas.len() < min_isr,
+                is_fixed: (known.planner_flags.is_pinned && !situation.unpins)
+                    || replicas.len() < min_isr.for_factor(replicas.len()),
                 replicas,
                 lagging: lagging.map(|broker| self.index_of(*broker)).collect(),
                 bytes: sizes.get(index).copied().flatten(),

@@ -5,7 +5,7 @@
 //! comparison of the logs. If the active brokers cannot elect one, the partition comes back as a lost one, and
 //! only if the request accepts that.
 
-use klamm_metadata::{LeaderRecovery, MetadataImage, PartitionRegistration, TrashedTopic};
+use klamm_metadata::{LeaderRecovery, MetadataImage, MinIsr, PartitionRegistration, TrashedTopic};
 use klamm_types::{BrokerId, LeaderEpoch, PartitionId};
 
 use super::TrashError;
@@ -23,7 +23,7 @@ pub(super) enum IfLeaderless {
 pub(super) struct Revival<'a> {
     pub(super) trashed: &'a TrashedTopic,
     pub(super) leader_epoch: LeaderEpoch,
-    pub(super) min_isr: usize,
+    pub(super) min_isr: MinIsr,
     pub(super) if_leaderless: IfLeaderless,
 }
 

@@ -203,8 +203,8 @@ impl Cluster {
                 self.image.configs.value(&ConfigResource::Topic(topic.name.clone()), MIN_INSYNC_REPLICAS);
             let min =
                 min.or_else(|| self.image.configs.value(&ConfigResource::BrokerDefault, MIN_INSYNC_REPLICAS));
-            let min = min.or_else(|| self.image.stored_default(MIN_INSYNC_REPLICAS));
-            let min = min.map_or(1, |min| min.parse().expect("a number"));
+            let min = min.map(|min| MinIsr::Set(min.parse().expect("a number")));
+            let min = min.or_else(|| self.image.stored_min_isr()).unwrap_or(MinIsr::Set(1));
             if partition.leader.is_some() && isr.len() >= partition.effective_min_isr(min) {
                 *complete = isr;
             }

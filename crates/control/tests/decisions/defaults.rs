@@ -10,6 +10,8 @@ use crate::context::*;
 
 const RETENTION: &str = "log.retention.ms";
 const BUILT_IN: &str = "604800000";
+/// The value of a file that lacks the line.
+const OMITTED: &str = "";
 const ALL: ConfigResource = ConfigResource::BrokerDefault;
 
 /// A cluster whose brokers' files have only one setting.
@@ -24,7 +26,7 @@ impl Files {
         let mut files = Self { cluster: Cluster::new(2), setting };
         files.cluster.set_level(PLANNER_LEVEL);
         files.upgrade(level);
-        (1..).zip(values).for_each(|(id, value)| files.start(id, value));
+        files.start_all(values);
         files
     }
 
@@ -40,8 +42,8 @@ impl Files {
         self.reconcile();
     }
 
-    fn file(&self, value: &str) -> DeletionDefaults {
-        DeletionDefaults::of_file(|name| (name == self.setting).then_some(value))
+    fn file(&self, value: &str) -> BrokerFile {
+        BrokerFile::new(|name| (name == self.setting && value != OMITTED).then_some(value))
     }
 
     fn report(&self, id: i32, epoch: BrokerEpoch, value: &str) -> ControlResult<()> {
@@ -75,6 +77,18 @@ impl Files {
         self.reconcile();
     }
 
+    /// Finalizes the upgrade to 0.7.0, after which the brokers report these `values` again.
+    fn finalize(&mut self, values: &[&str]) {
+        let record =
+            MetadataRecord::FeatureLevelSet { name: KLAMM_VERSION.to_owned(), level: RELEASE_0_7_LEVEL };
+        self.cluster.commit(ControlResult::atomic(vec![record], ()));
+        self.start_all(values);
+    }
+
+    fn start_all(&mut self, values: &[&str]) {
+        (1..).zip(values).for_each(|(id, value)| self.start(id, value));
+    }
+
     fn reconcile(&mut self) {
         self.cluster.commit(DefaultsControl::new(&self.cluster.image).reconcile(&self.cluster.config));
     }
@@ -103,8 +117,7 @@ impl Files {
     fn applied(&self) -> String {
         let image = &self.cluster.image;
         for broker in image.cluster.brokers() {
-            let file =
-                DeletionDefaults::parse(image.reported_defaults_of(broker.id).expect("it has reported"));
+            let file = image.reported_file(broker.id).expect("it has reported");
             assert_eq!(image.defaults_for(broker.id, file), image.cluster_defaults());
         }
         image.cluster_defaults().get(self.setting).expect("a file has every setting")
@@ -113,7 +126,7 @@ impl Files {
 
 #[test]
 fn a_default_changes_with_the_last_file() {
-    for new in ["5", "-1", BUILT_IN] {
+    for new in ["5", "-1", BUILT_IN, OMITTED] {
         let mut files = Files::new(2, RETENTION, &["9", "9"]);
         files.cluster.fence(2);
         files.start(1, new);
@@ -121,15 +134,91 @@ fn a_default_changes_with_the_last_file() {
         assert_eq!(files.report(2, BrokerEpoch(0), new).records, []);
         assert_eq!(files.report(1, files.cluster.epoch(1), new).records, []);
         files.start(2, new);
-        assert_eq!(files.applied(), new);
+        assert_eq!(files.applied(), if new == OMITTED { BUILT_IN } else { new });
     }
+}
+
+const MONTH: &str = "2592000000";
+
+#[test]
+fn only_a_written_value_shortens_retention() {
+    let policy = "log.cleanup.policy";
+    for (setting, long, built_in) in
+        [(RETENTION, MONTH, BUILT_IN), (RETENTION, "-1", BUILT_IN), (policy, "compact", "delete")]
+    {
+        for is_finalized in [false, true] {
+            let mut files = Files::new(2, setting, &[long, long]);
+            if is_finalized {
+                files.finalize(&[long, long]);
+            }
+            files.start_all(&[OMITTED, OMITTED]);
+            assert_eq!(files.applied(), long);
+            files.finalize(&[OMITTED, OMITTED]);
+            files.start(1, built_in);
+            assert_eq!(files.applied(), long);
+            if !is_finalized {
+                files.set(ALL, built_in);
+                files.unset(ALL);
+            }
+            files.start(2, built_in);
+            assert_eq!(files.applied(), built_in);
+        }
+    }
+}
+
+#[test]
+fn finalizing_the_upgrade_shortens_no_retention() {
+    let mut files = Files::new(2, RETENTION, &[MONTH, MONTH]).restored(2);
+    files.start_all(&[BUILT_IN, BUILT_IN]);
+    files.finalize(&[BUILT_IN, BUILT_IN]);
+    assert_eq!(files.applied(), MONTH);
+}
+
+#[test]
+fn a_missing_line_restores_a_safer_default() {
+    for (setting, risky, safe) in
+        [(RETENTION, "9", BUILT_IN), (UNCLEAN_LEADER_ELECTION_ENABLE, "true", "false")]
+    {
+        let mut files = Files::without_topic(2, setting, &[risky, risky]);
+        files.finalize(&[risky, risky]);
+        files.create_topic();
+        assert_eq!(files.applied(), risky);
+        files.start_all(&[OMITTED, OMITTED]);
+        assert_eq!(files.applied(), safe);
+    }
+}
+
+#[test]
+fn finalizing_the_upgrade_raises_only_a_minimum_that_no_one_has_set() {
+    for (of_brokers, of_controller, before, after) in [
+        (OMITTED, None, 1, MinIsr::Unset),
+        ("1", None, 1, MinIsr::Set(1)),
+        (OMITTED, Some(1), 1, MinIsr::Set(1)),
+        (OMITTED, Some(3), 3, MinIsr::Set(3)),
+    ] {
+        let mut files = Files::without_topic(2, MIN_INSYNC_REPLICAS, &[]);
+        files.cluster.config.min_insync_replicas = of_controller;
+        files.start_all(&[of_brokers; 2]);
+        files.create_topic();
+        assert_eq!(files.cluster.image.stored_min_isr(), Some(MinIsr::Set(before)));
+        files.finalize(&[of_brokers; 2]);
+        assert_eq!(files.cluster.image.stored_min_isr(), Some(after));
+    }
+}
+
+#[test]
+fn a_restored_cluster_gets_the_default_minimum_if_no_file_sets_one() {
+    let mut files = Files::new(2, MIN_INSYNC_REPLICAS, &[OMITTED, OMITTED]).restored(2);
+    files.finalize(&[OMITTED, OMITTED]);
+    assert_eq!(files.cluster.image.stored_min_isr(), Some(MinIsr::Unset));
 }
 
 #[test]
 fn a_broker_that_has_not_reported_deletes_only_what_its_file_deletes_too() {
     let files = Files::new(2, RETENTION, &["9", "9"]);
     for (own, applied) in [("5", "9"), ("-1", "-1")] {
-        assert_eq!(files.cluster.image.defaults_for(b(1), files.file(own)), files.file(applied));
+        let image = &files.cluster.image;
+        assert_eq!(image.defaults_for(b(1), files.file(own)), image.interpret(files.file(applied)).values);
     }
 }
 
@@ -146,10 +235,10 @@ fn most_files_decide_until_the_first_topic() {
 #[test]
 fn a_new_cluster_has_at_least_the_minimum_of_its_controller() {
     let mut files = Files::without_topic(2, MIN_INSYNC_REPLICAS, &["1"]);
-    files.cluster.config.min_insync_replicas = 2;
+    files.cluster.config.min_insync_replicas = Some(2);
     files.start(2, "1");
     files.create_topic();
-    files.cluster.config.min_insync_replicas = 3;
+    files.cluster.config.min_insync_replicas = Some(3);
     files.reconcile();
     assert_eq!(files.applied(), "2");
 }
@@ -164,7 +253,7 @@ fn replacing_the_brokers_extends_retention_but_never_shortens_it() {
         files.remove(2);
         files.start(1, other);
         assert_eq!(files.applied(), applied);
-        assert_eq!(files.cluster.image.reported_defaults_of(b(2)), None);
+        assert_eq!(files.cluster.image.reported_file(b(2)), None);
         files.set(ALL, other);
         files.unset(ALL);
         assert_eq!(files.applied(), other, "an operator has confirmed the files");
@@ -293,7 +382,7 @@ fn the_longest_value_holds_until_the_upgrade_and_is_then_stored() {
     assert_eq!(files.cluster.image.stored_defaults(), None);
     files.upgrade(2);
     assert_eq!(files.cluster.image.stored_default(RETENTION), Some("-1"));
-    assert_eq!(files.cluster.image.reported_defaults_of(b(3)), None);
+    assert_eq!(files.cluster.image.reported_file(b(3)), None);
 }
 
 #[test]
@@ -313,7 +402,7 @@ fn no_replica_stays_eligible_behind_a_leader_with_a_lower_minimum() {
     // A leader of 0.4.0 applies its own file.
     for (level, eligible) in [(1, ids(&[])), (2, ids(&[2]))] {
         let mut files = Files::new(level, MIN_INSYNC_REPLICAS, &["2", "2"]);
-        files.cluster.config.min_insync_replicas = 2;
+        files.cluster.config.min_insync_replicas = Some(2);
         files.cluster.fence(2);
         assert_eq!(files.cluster.partition("t", 0).elr, ids(&[2]));
         files.start(1, "1");

@@ -52,7 +52,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(id, topic, partitions, stale)| Step::Lose { id, topic, partitions, stale }),
         2 => (1..5_000i64).prop_map(|millis| Step::Pass { millis }),
         1 => Just(Step::Failover),
-        3 => (topic(), 1..3i32, 1..5i32, 1..4u16)
+        3 => (topic(), 1..3i32, 1..5i32, 0..4u16)
             .prop_map(|(topic, partitions, factor, min_isr)| Step::Create { topic, partitions, factor, min_isr }),
         1 => topic().prop_map(|topic| Step::Delete { topic }),
         1 => topic().prop_map(|topic| Step::Grow { topic }),
@@ -229,7 +229,10 @@ impl History {
             name: TOPICS[topic].to_owned(),
             partitions: Some(partitions),
             replication_factor: Some(factor),
-            configs: vec![(MIN_INSYNC_REPLICAS.to_owned(), min_isr.to_string())],
+            // With 0, the topic has the cluster's minimum.
+            configs: Vec::from_iter(
+                (min_isr > 0).then(|| (MIN_INSYNC_REPLICAS.to_owned(), min_isr.to_string())),
+            ),
             ..NewTopic::default()
         };
         let existed = self.topic(topic).is_some();
@@ -341,6 +344,12 @@ proptest! {
     fn every_history_keeps_the_invariants(steps in prop::collection::vec(step(), 1..150)) {
         let mut history = History { cluster: Cluster::new(BROKERS - 1), balancer: LeaderBalancer::new() };
         history.cluster.set_level(UNVERIFIED_ELR_LEVEL);
+        let built_in = MetadataRecord::ConfigChanged {
+            resource: ConfigResource::Planner,
+            key: ClusterStateKey::ClusterDefaults.text().to_owned(),
+            value: Some(DeletionDefaults::BUILT_IN.to_string()),
+        };
+        history.cluster.commit(ControlResult::atomic(vec![built_in], ()));
         for step in steps {
             history.take(step);
         }

@@ -114,16 +114,27 @@ fn a_broker_that_stops_gets_only_the_replicas_that_need_it() {
 #[test]
 fn a_brokers_defaults_apply_unless_the_controller_has_its_own() {
     let mut cluster = Cluster::new(3);
-    let mut shape = |name: &str, own: u16, broker_replication_factor| {
-        cluster.config.num_partitions = own.into();
+    let mut shape = |name: &str, own: Option<u16>, broker_replication_factor| {
+        cluster.config.num_partitions = own.unwrap_or(1).into();
         cluster.config.default_replication_factor = own;
         let topic = NewTopic { broker_partitions: 6, broker_replication_factor, ..assigned(name, &[]) };
-        let created = cluster.create(topic).expect("possible");
-        (created.partitions, created.replication_factor)
+        let created = cluster.create(topic).map_err(|error| error.error_code())?;
+        Ok((created.partitions, created.replication_factor))
     };
-    assert_eq!(shape("of-broker", 1, 3), (6, 3));
-    assert_eq!(shape("of-controller", 2, 3), (2, 2));
-    assert_eq!(shape("too-few-brokers", 1, 4), (6, 1));
+    assert_eq!(shape("of-broker", Some(1), 3), Ok((6, 3)));
+    assert_eq!(shape("of-controller", Some(2), 3), Ok((2, 2)));
+    assert_eq!(shape("one-of-broker", None, 1), Ok((6, 1)));
+    assert_eq!(shape("one-of-controller", Some(1), 0), Ok((6, 1)));
+    assert_eq!(shape("too-few-brokers", None, 4), Err(ErrorCode::InvalidReplicationFactor));
+}
+
+#[test]
+fn without_a_default_a_topic_gets_up_to_three_replicas_even_while_brokers_are_down() {
+    for (brokers, replicas) in [(1, 1), (2, 2), (3, 3), (5, 3)] {
+        let mut cluster = Cluster::new(brokers);
+        (2..=brokers).for_each(|id| cluster.fence(id));
+        assert_eq!(cluster.create(assigned("t", &[])).expect("possible").replication_factor, replicas);
+    }
 }
 
 #[test]

@@ -9,11 +9,14 @@ use klamm_rpc::stubs::controller::v1::admin_server::Admin;
 use klamm_types::ErrorCode;
 use pb::submit_request::Change;
 use pb::submit_response::Outcome;
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::decision::Decision;
+use super::first_topics::FirstTopics;
 use super::{ServiceDependencies, changes, configs, feature_support, trash};
 use crate::ControllerError;
+use crate::raft::WatchReceiver as _;
 
 /// The timeout of a request without one.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
@@ -24,11 +27,19 @@ pub(super) const ITEMS_MAX: usize = 20_000;
 
 pub(super) struct AdminService {
     dependencies: Arc<ServiceDependencies>,
+    first_topics: FirstTopics,
 }
 
 impl AdminService {
     pub(super) fn new(dependencies: Arc<ServiceDependencies>) -> Self {
-        Self { dependencies }
+        Self { dependencies, first_topics: FirstTopics::default() }
+    }
+
+    fn awaits_brokers(&self) -> bool {
+        let ServiceDependencies { raft, status, committed, .. } = &*self.dependencies;
+        let is_active = status.borrow().is_active;
+        let voters = raft.metrics().borrow_watched().membership_config.membership().voter_ids().count();
+        is_active && self.first_topics.must_wait(&committed.borrow(), voters, Instant::now())
     }
 }
 
@@ -50,6 +61,12 @@ impl Admin for AdminService {
         {
             let outcome = Some(Outcome::Refusal(rejection));
             return Ok(Response::new(pb::SubmitResponse { applied: None, outcome }));
+        }
+        if matches!(change, Change::CreateTopics(_)) && self.awaits_brokers() {
+            // The broker repeats the request.
+            return Err(klamm_rpc::status::overloaded(
+                "topics, until the brokers of a new cluster have registered",
+            ));
         }
         let decision = decode(change);
         let decided = tokio::time::timeout(timeout, self.dependencies.handle.change(decision)).await;

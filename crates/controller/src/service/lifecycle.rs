@@ -13,7 +13,7 @@ use klamm_control::{
     RecoveryVerdict, RegisterRequest, ReplicationControl, StoreReport,
 };
 use klamm_metadata::{
-    DeletionDefaults, DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb,
+    BrokerFile, DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb,
 };
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_server::BrokerLifecycle;
@@ -318,7 +318,7 @@ impl Session {
         let wall = message.wall_time_ms.map(Timestamp);
         let condition = BrokerCondition { hears_no_peer: message.hears_no_peer, is_busy: message.is_busy };
         let heartbeat = Heartbeat { request, condition, wall };
-        let defaults = message.deletion_defaults.as_deref().map(DeletionDefaults::parse);
+        let defaults = message.deletion_defaults.as_deref().map(BrokerFile::parse);
         let result = match self.try_renew(&heartbeat).filter(|_| defaults.is_none()) {
             Some(accepted) => pb::heartbeat_response::Result::Accepted(accepted),
             None => self.decide(heartbeat, defaults).await?,
@@ -346,7 +346,7 @@ impl Session {
     async fn decide(
         &self,
         heartbeat: Heartbeat,
-        defaults: Option<DeletionDefaults>,
+        defaults: Option<BrokerFile>,
     ) -> Result<pb::heartbeat_response::Result, Status> {
         use pb::heartbeat_response::Result as R;
         let Heartbeat { request, condition, .. } = heartbeat;

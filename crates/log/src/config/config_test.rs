@@ -248,7 +248,7 @@ fn broker_properties_give_the_defaults_the_finer_unit_first() {
     assert_eq!(defaults(&finer[..2]).unwrap().retention_ms, Some(180_000));
     assert_eq!(defaults(&[("log.retention.hours", "-1")]).unwrap().retention_ms, None);
     assert_eq!(defaults(&[("message.max.bytes", "5")]).unwrap().max_message_bytes, 5);
-    assert_eq!(defaults(&[("min.insync.replicas", "2")]).unwrap().min_insync_replicas, 2);
+    assert_eq!(defaults(&[("min.insync.replicas", "2")]).unwrap().min_insync_replicas, Some(2));
     let error = defaults(&[("log.roll.hours", "0")]).unwrap_err();
     assert!(error.to_string().contains("log.roll.hours"), "{error}");
 }

@@ -13,7 +13,7 @@ use std::fmt;
 
 use klamm_types::{BrokerId, mutant};
 
-use crate::{ClusterStateKey, ConfigResource, MetadataImage};
+use crate::{BrokerFile, ClusterStateKey, ConfigResource, MetadataImage, MinIsr};
 
 const RESTORED: &str = "restored";
 const DAY_MS: i64 = 86_400_000;
@@ -26,6 +26,11 @@ const TRANSACTIONAL_ID_EXPIRATION_MS: &str = "transactional.id.expiration.ms";
 const TRASH_RETENTION_MS: &str = "klamm.trash.retention.ms";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
+/// In the stored form, the key of the list of settings that no one has written.
+const UNSET: &str = "unset";
+/// The number for [`MinIsr::Unset`].
+const UNSET_MINIMUM: i64 = 0;
+
 /// The bits of a cleanup policy.
 const POLICIES: [(&str, i64); 2] = [("compact", 1), ("delete", 2)];
 
@@ -36,6 +41,8 @@ enum Kind {
     Limit,
     /// Like `Limit`, but -2 means the topic's whole retention, which no local limit exceeds.
     LocalLimit,
+    /// A greater value is safer, and [`UNSET_MINIMUM`] lies between 1 and 2.
+    Minimum,
     /// A kind of cleanup happens only if both values name it.
     Policy,
     /// Something is allowed only if both values are true.
@@ -56,7 +63,7 @@ const SETTINGS: [(&str, Kind, i64); 14] = [
     (TRANSACTIONAL_ID_EXPIRATION_MS, Kind::Limit, 7 * DAY_MS),
     (PRODUCER_EXPIRATION_MS, Kind::Limit, DAY_MS),
     (TRASH_RETENTION_MS, Kind::Limit, DAY_MS),
-    (MIN_INSYNC_REPLICAS, Kind::Limit, 1),
+    (MIN_INSYNC_REPLICAS, Kind::Minimum, UNSET_MINIMUM),
     (UNCLEAN_ELECTION, Kind::Permission, 0),
 ];
 
@@ -65,6 +72,7 @@ impl Kind {
         match self {
             Self::Limit => text.trim().parse().ok().map(|value: i64| value.max(-1)),
             Self::LocalLimit => text.trim().parse().ok().filter(|value| *value >= -2),
+            Self::Minimum => text.trim().parse().ok().filter(|value| *value >= 1),
             Self::Permission => Some(text.trim().eq_ignore_ascii_case("true").into()),
             Self::Policy => {
                 let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
@@ -76,7 +84,8 @@ impl Kind {
 
     fn text(self, value: i64) -> String {
         match self {
-            Self::Limit | Self::LocalLimit => value.to_string(),
+            Self::Minimum if value == UNSET_MINIMUM => "2".to_owned(),
+            Self::Limit | Self::LocalLimit | Self::Minimum => value.to_string(),
             Self::Permission => (value != 0).to_string(),
             Self::Policy => {
                 let named = POLICIES.iter().filter(|(_, bit)| value & bit != 0);
@@ -90,7 +99,8 @@ impl Kind {
         match self {
             Self::Policy | Self::Permission => one & other,
             Self::Limit | Self::LocalLimit if one < 0 || other < 0 => one.min(other),
-            Self::Limit | Self::LocalLimit => one.max(other),
+            Self::Minimum if one.max(other) == 1 => one.min(other),
+            Self::Limit | Self::LocalLimit | Self::Minimum => one.max(other),
         }
     }
 }
@@ -99,23 +109,60 @@ impl Kind {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DeletionDefaults([Option<i64>; SETTINGS.len()]);
 
+/// The names in the list of unset settings of a stored text, if it has that list.
+pub(super) fn unset_names(text: &str) -> Option<Vec<&str>> {
+    Some(stored_value(text, UNSET)?.split(',').collect())
+}
+
+fn stored_value<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.rsplit(';').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
 impl DeletionDefaults {
-    /// The values of a broker whose file has the settings that `given` returns. All others have their built-in
-    /// values.
-    pub fn of_file<'a>(given: impl Fn(&str) -> Option<&'a str>) -> Self {
+    /// The values of a broker whose file sets none.
+    pub const BUILT_IN: Self = {
+        let mut values = [None; SETTINGS.len()];
+        let mut index = 0;
+        while index < SETTINGS.len() {
+            values[index] = Some(SETTINGS[index].2);
+            index += 1;
+        }
+        Self(values)
+    };
+
+    /// Only the values that `given` returns for the settings of a broker's file.
+    pub(super) fn written<'a>(given: impl Fn(&str) -> Option<&'a str>) -> Self {
         let in_unit = |name, unit_ms: i64| {
             Kind::Limit.parse(given(name)?).map(|value| value.saturating_mul(unit_ms).max(-1))
         };
         let in_other_unit =
             in_unit("log.retention.minutes", 60_000).or_else(|| in_unit("log.retention.hours", 3_600_000));
-        let value = |(name, _, built_in)| in_other_unit.filter(|_| name == RETENTION_MS).or(Some(built_in));
+        let value = |(name, _, _)| in_other_unit.filter(|_| name == RETENTION_MS);
         Self(SETTINGS.map(value)).overridden(given)
     }
 
     /// Parses the form that `Display` writes. Unknown settings are left out.
     pub fn parse(text: &str) -> Self {
         let values: BTreeMap<_, _> = text.split(';').filter_map(|pair| pair.split_once('=')).collect();
-        Self::default().overridden(|name| values.get(name).copied())
+        let names = unset_names(text).unwrap_or_default();
+        let unset = Self::BUILT_IN.named(|name| name == MIN_INSYNC_REPLICAS && names.contains(&name));
+        unset.or(Self::default().overridden(|name| values.get(name).copied()))
+    }
+
+    /// Writes the stored form. A node of 0.6.0 ignores the list of the `unset` settings, and reads such a minimum as 1.
+    pub(super) fn write_stored(&self, f: &mut fmt::Formatter<'_>, unset: Option<Self>) -> fmt::Result {
+        let values = self.with_unset_minimum_as_one();
+        let mut pairs: Vec<_> = values.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        if let Some(unset) = unset {
+            let names: Vec<_> = unset.iter().map(|(name, _)| name).collect();
+            pairs.push(format!("{UNSET}={}", names.join(",")));
+        }
+        f.write_str(&pairs.join(";"))
+    }
+
+    pub(super) fn with_unset_minimum_as_one(self) -> Self {
+        let is_unset = self.min_isr() == Some(MinIsr::Unset);
+        self.overridden(|name| (is_unset && name == MIN_INSYNC_REPLICAS).then_some("1"))
     }
 
     /// Replaces the values for which `given` returns a valid one.
@@ -199,15 +246,25 @@ impl DeletionDefaults {
     /// Only the settings that decide how long something is kept.
     #[must_use]
     pub fn of_retention(self) -> Self {
-        let is_of_retention = |name: &str| name != MIN_INSYNC_REPLICAS && name != UNCLEAN_ELECTION;
-        Self(std::array::from_fn(|index| self.0[index].filter(|_| is_of_retention(SETTINGS[index].0))))
+        self.named(|name| name != MIN_INSYNC_REPLICAS && name != UNCLEAN_ELECTION)
+    }
+
+    /// Only the settings whose names are `wanted`.
+    pub(super) fn named(self, wanted: impl Fn(&'static str) -> bool) -> Self {
+        Self(std::array::from_fn(|index| self.0[index].filter(|_| wanted(SETTINGS[index].0))))
+    }
+
+    /// Only the values that someone must have written, at any feature level.
+    #[must_use]
+    pub fn without_built_in(self) -> Self {
+        self.without(Self::BUILT_IN).without(Self::BUILT_IN.with_unset_minimum_as_one())
     }
 
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The settings that have a value, as a broker's file would have them.
+    /// The settings that have a value, as a broker's file would have them. An unset minimum is given as 2.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
         self.0
             .into_iter()
@@ -225,8 +282,11 @@ impl DeletionDefaults {
         self.0.into_iter().zip(SETTINGS).find(|(_, row)| row.0 == name)?.0
     }
 
-    pub fn min_insync_replicas(&self) -> Option<u16> {
-        self.number(MIN_INSYNC_REPLICAS)?.try_into().ok()
+    pub fn min_isr(&self) -> Option<MinIsr> {
+        match self.number(MIN_INSYNC_REPLICAS)? {
+            UNSET_MINIMUM => Some(MinIsr::Unset),
+            minimum => minimum.try_into().ok().map(MinIsr::Set),
+        }
     }
 
     pub fn unclean_leader_election(&self) -> Option<bool> {
@@ -240,8 +300,8 @@ impl DeletionDefaults {
 
 impl fmt::Display for DeletionDefaults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let pairs: Vec<_> = self.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        f.write_str(&pairs.join(";"))
+        let is_unset = self.min_isr() == Some(MinIsr::Unset);
+        self.write_stored(f, is_unset.then(|| self.named(|name| name == MIN_INSYNC_REPLICAS)))
     }
 }
 
@@ -299,11 +359,6 @@ impl MetadataImage {
         own.filter_map(|(key, value)| Some((DefaultsOwner::parse(key)?, DeletionDefaults::parse(value))))
     }
 
-    /// The values in the file of `broker`, in the form that `Display` writes.
-    pub fn reported_defaults_of(&self, broker: BrokerId) -> Option<&str> {
-        self.configs.value(&ConfigResource::Planner, &DefaultsOwner::Broker(broker).key())
-    }
-
     /// The cluster's own values, without dynamic settings.
     pub fn stored_defaults(&self) -> Option<DeletionDefaults> {
         self.stored_defaults_text().map(DeletionDefaults::parse)
@@ -311,7 +366,15 @@ impl MetadataImage {
 
     /// One of the [stored values](Self::stored_defaults). This is fast enough to call for each partition.
     pub fn stored_default(&self, name: &str) -> Option<&str> {
-        self.stored_defaults_text()?.rsplit(';').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+        stored_value(self.stored_defaults_text()?, name)
+    }
+
+    /// The stored `min.insync.replicas`, as fast as [`stored_default`](Self::stored_default).
+    pub fn stored_min_isr(&self) -> Option<MinIsr> {
+        match self.stored_default(UNSET) {
+            Some(MIN_INSYNC_REPLICAS) => Some(MinIsr::Unset),
+            _ => self.stored_default(MIN_INSYNC_REPLICAS)?.parse().ok().map(MinIsr::Set),
+        }
     }
 
     fn stored_defaults_text(&self) -> Option<&str> {
@@ -380,12 +443,12 @@ impl MetadataImage {
 
     /// The values that `broker` applies. If this image lacks its `file`, the cluster may be about to adopt
     /// that. The broker then deletes only what both would delete.
-    pub fn defaults_for(&self, broker: BrokerId, file: DeletionDefaults) -> DeletionDefaults {
-        let own = self.with_dynamic(DefaultsOwner::Broker(broker), file);
+    pub fn defaults_for(&self, broker: BrokerId, file: BrokerFile) -> DeletionDefaults {
+        let own = self.with_dynamic(DefaultsOwner::Broker(broker), self.interpret(file).values);
         if mutant!("own-retention-deletes") {
             return own;
         }
-        match self.reported_defaults_of(broker).map(DeletionDefaults::parse) == Some(file) {
+        match self.has_file(broker, file) {
             true => self.cluster_defaults().or(own),
             false => self.cluster_defaults().longest(own),
         }
@@ -433,7 +496,7 @@ mod tests {
     use super::*;
 
     fn file(settings: &[(&str, &'static str)]) -> DeletionDefaults {
-        DeletionDefaults::of_file(|name| settings.iter().find(|pair| pair.0 == name).map(|pair| pair.1))
+        BrokerFile::new(|name| settings.iter().find(|pair| pair.0 == name).map(|pair| pair.1)).values
     }
 
     #[test]

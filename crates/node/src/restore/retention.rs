@@ -118,7 +118,7 @@ mod tests {
             (set(ConfigResource::Topic(topic.clone()), "retention.bytes"), true),
             (set(ConfigResource::Topic(topic.clone()), "retention.ms"), false),
             (set(ConfigResource::BrokerDefault, "log.retention.ms"), false),
-            (DeletionDefaults::of_file(|_| None).record(DefaultsOwner::Restored), false),
+            (DeletionDefaults::BUILT_IN.record(DefaultsOwner::Restored), false),
         ] {
             let mut backup = MetadataDelta::new(MetadataImage::empty());
             backup

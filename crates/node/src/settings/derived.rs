@@ -388,10 +388,11 @@ fn control(settings: &ServerSettings) -> ControlConfig {
     } else {
         number(settings, keys::KLAMM_BROKER_SESSION_TIMEOUT_MAX_MS)
     };
+    let if_set = |key: Key<i64>| settings.given(key).map(|_| number(settings, key));
     ControlConfig {
         num_partitions: number(settings, keys::NUM_PARTITIONS),
-        default_replication_factor: number(settings, keys::DEFAULT_REPLICATION_FACTOR),
-        min_insync_replicas: number(settings, keys::MIN_INSYNC_REPLICAS),
+        default_replication_factor: if_set(keys::DEFAULT_REPLICATION_FACTOR),
+        min_insync_replicas: if_set(keys::MIN_INSYNC_REPLICAS),
         unclean_leader_election_enable: settings.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE),
         write_caching: settings.get(keys::KLAMM_WRITE_CACHING),
         delete_topic_enable: settings.get(keys::DELETE_TOPIC_ENABLE),

@@ -62,6 +62,11 @@ impl Replica {
         &self.partition.log
     }
 
+    /// The settings that came with the newest metadata.
+    pub fn config(&self) -> &crate::ReplicaConfig {
+        &self.partition.config
+    }
+
     /// The newest registration that this replica knows, including accepted proposals.
     pub fn registration(&self) -> Option<&Registration> {
         self.partition.registration.as_ref()

@@ -77,7 +77,7 @@ pub(crate) const SILENCE_TIMEOUT_MS: u32 = 300;
 impl Quorum {
     pub(crate) fn new(scenario: &Scenario, now: Timestamp) -> Self {
         let config = ControlConfig {
-            min_insync_replicas: scenario.min_insync_replicas,
+            min_insync_replicas: Some(scenario.min_insync_replicas),
             rebalance_settle_ms: 2_000,
             session_timeout_ms: 1_000,
             session_timeout_max_ms: 3_000,

@@ -101,6 +101,8 @@ impl ControllerApi for ControllerClient {
                 // Each half of a UUID has a few fixed bits, but in other places.
                 let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
                 topic.token = high ^ low;
+                topic.broker_partitions = self.config.num_partitions;
+                topic.broker_replication_factor = self.config.default_replication_factor;
             }
         }
         let request = SubmitRequest { change: Some(change), ..SubmitRequest::default() };

@@ -44,8 +44,6 @@ pub(super) struct SessionStreams<'a> {
     epoch: i64,
     session: Session,
     time: TimeKeeper,
-    /// The broker's `DeletionDefaults`, in the form in which the metadata stores them.
-    defaults: String,
     requested: watch::Receiver<RequestedTransitions>,
     /// Some stream of this session has been answered since the last one broke.
     is_answered: bool,
@@ -59,16 +57,7 @@ impl<'a> SessionStreams<'a> {
     ) -> Self {
         let session = Session::new(registered.heartbeat_interval_ms, registered.session_timeout_ms);
         let time = TimeKeeper::new(options.clock);
-        let defaults = options.defaults.to_string();
-        Self {
-            options,
-            epoch: registered.broker_epoch,
-            session,
-            time,
-            defaults,
-            requested,
-            is_answered: false,
-        }
+        Self { options, epoch: registered.broker_epoch, session, time, requested, is_answered: false }
     }
 
     /// Maintains the session until it ends. Calls `contact` for each response with the broker's state
@@ -202,8 +191,8 @@ impl<'a> SessionStreams<'a> {
         let image = self.options.cache.image();
         let is_settled = image.provenance.last_offset.0 >= self.epoch
             && (image.features.level(METADATA_VERSION) < PLANNER_LEVEL
-                || image.reported_defaults_of(broker) == Some(self.defaults.as_str()));
-        (!is_settled).then(|| self.defaults.clone())
+                || image.has_file(broker, self.options.defaults));
+        (!is_settled).then(|| self.options.defaults.to_string())
     }
 
     fn on_answer(

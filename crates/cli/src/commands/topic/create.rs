@@ -21,7 +21,7 @@ pub struct CreateArgs {
     /// The number of partitions of each topic; the brokers' num.partitions if not given.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// The number of replicas of each partition; the brokers' default.replication.factor if not given.
+    /// The number of replicas of each partition; if not given, the brokers' default.replication.factor, or up to three.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A topic setting, such as retention.ms=7d; may be repeated.

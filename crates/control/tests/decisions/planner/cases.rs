@@ -264,7 +264,7 @@ fn the_factor_of_a_renamed_topic_is_set_by_its_public_id() {
 #[test]
 fn a_partition_whose_move_would_stop_its_producers_is_not_balanced() {
     let mut world = World::new(13, &[""]);
-    world.config.min_insync_replicas = 2;
+    world.config.min_insync_replicas = Some(2);
     world.topic("t", 4, 1);
     world.add_broker(2, "");
     assert_eq!(world.settle(), []);

@@ -8,7 +8,7 @@ use super::world::{World, ids};
 /// Three combined nodes with `min.insync.replicas=2`.
 fn world(assignments: &[&[i32]]) -> World {
     let mut world = World::new(1, &["", "", ""]);
-    world.config.min_insync_replicas = 2;
+    world.config.min_insync_replicas = Some(2);
     world.pinned_topic("t", assignments);
     let all = || ids(&[1, 2, 3]).into_iter().collect();
     world.voters = Voters { all: all(), up_to_date: all() };

@@ -1,5 +1,5 @@
 use futures_util::FutureExt as _;
-use klamm_metadata::{ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults};
+use klamm_metadata::{BrokerFile, ClusterStateKey, ConfigResource, KLAMM_VERSION, MetadataRecord};
 use klamm_protocol::{Budget, Reader, Writer};
 use klamm_types::BrokerId;
 
@@ -227,13 +227,28 @@ fn a_broker_shows_the_applied_retention_also_in_the_unit_of_its_file() {
     for (applied_ms, hours) in [("5400000", "1"), ("-1", "-1")] {
         let test = test();
         test.start_with("log.retention.hours", "720");
-        let file = DeletionDefaults::of_file(|name| (name == "log.retention.hours").then_some("720"));
+        let file = BrokerFile::new(|name| (name == "log.retention.hours").then_some("720"));
         let stored = format!("log.retention.ms={applied_ms}");
         test.learn(&[
-            file.record(DefaultsOwner::Broker(BrokerId(1))),
+            file.record(BrokerId(1)),
             setting(ConfigResource::Planner, ClusterStateKey::ClusterDefaults.text(), &stored),
         ]);
         assert_eq!(only(&test, BROKER, "1", "log.retention.hours").value.as_deref(), Some(hours));
         assert_eq!(only(&test, BROKER, "1", "log.retention.minutes").value, None);
     }
+}
+
+#[test]
+fn an_unset_minimum_and_replication_factor_show_the_numbers_that_apply() {
+    let test = test();
+    test.learn(&topic(2, "safe", &[&[1, 2, 3]]));
+    let minimum = |topic| {
+        let entry = only(&test, TOPIC, topic, "min.insync.replicas");
+        (entry.value.unwrap(), entry.config_source)
+    };
+    assert_eq!(minimum("safe"), ("1".to_owned(), 5));
+    test.learn(&[MetadataRecord::FeatureLevelSet { name: KLAMM_VERSION.to_owned(), level: 1 }]);
+    assert_eq!(minimum("safe"), ("2".to_owned(), 5));
+    assert_eq!(minimum("orders"), ("1".to_owned(), 5));
+    assert_eq!(only(&test, BROKER, "1", "default.replication.factor").value.as_deref(), Some("2"));
 }

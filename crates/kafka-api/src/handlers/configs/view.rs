@@ -7,13 +7,13 @@ use klamm_config::{
     BrokerLayers, CLUSTER_DEFAULT, Candidate, DynamicValues, Kind, Resolved, Scope, ServerSettings, Setting,
     Source, Table, resolve_group, resolve_own, resolve_topic, store_setting, topic_synonyms,
 };
-use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage};
+use klamm_metadata::{BrokerFile, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MinIsr};
 use klamm_pb::controller::v1::ConfigEntry;
 use klamm_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use klamm_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsSynonym,
 };
-use klamm_types::{BrokerId, MIRROR_SOURCE, MIRROR_STATE, TopicName};
+use klamm_types::{BrokerId, MIRROR_SOURCE, MIRROR_STATE, PartitionId, TopicName};
 
 use crate::handlers::cluster::Cluster;
 
@@ -61,6 +61,8 @@ pub(crate) struct ConfigView {
     of_cluster: DeletionDefaults,
     /// The defaults that apply although this broker's file and the dynamic settings give others.
     applied: DeletionDefaults,
+    /// `min.insync.replicas` of the topics that have none of their own.
+    min_isr: MinIsr,
 }
 
 /// The values that are set for one resource, if any.
@@ -76,11 +78,28 @@ impl ConfigView {
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let image = cluster.metadata.image();
         let broker = cluster.broker;
-        let file = DeletionDefaults::of_file(|name| cluster.settings.given_by_name(name));
-        let of_cluster = image.static_defaults().without(file);
-        let own = image.with_dynamic(DefaultsOwner::Broker(broker), file);
-        let applied = image.defaults_for(broker, file).without(own);
-        Self { image, settings: cluster.settings.clone(), broker, of_cluster, applied }
+        let file = BrokerFile::new(|name| cluster.settings.given_by_name(name));
+        let values = image.interpret(file).values;
+        let of_cluster = image.static_defaults().without(values);
+        let own = image.with_dynamic(DefaultsOwner::Broker(broker), values);
+        let in_force = image.defaults_for(broker, file);
+        let min_isr = in_force.min_isr().unwrap_or(MinIsr::Unset);
+        let applied = in_force.without(own);
+        Self { image, settings: cluster.settings.clone(), broker, of_cluster, applied, min_isr }
+    }
+
+    /// Shows the number that applies with so many `replicas`, for the settings whose default depends on them.
+    fn with_replicas(&self, name: &str, mut resolved: Resolved, replicas: usize) -> Resolved {
+        let number = match name {
+            "min.insync.replicas" if resolved.source != Source::Resource => self.min_isr.for_factor(replicas),
+            "default.replication.factor" if resolved.source == Source::Default => replicas,
+            _ => return resolved,
+        };
+        resolved.value = Some(number.to_string());
+        if let Some(first) = resolved.candidates.first_mut() {
+            first.value.clone_from(&resolved.value);
+        }
+        resolved
     }
 
     /// Shows the cluster's value of the broker setting `name`. A value from the source `kept` stays, since
@@ -114,15 +133,16 @@ impl ConfigView {
 
     pub(crate) fn topic(&self, topic: &TopicName, detail: Detail) -> Vec<DescribeConfigsResourceResult> {
         let own = self.own(&ConfigResource::Topic(topic.clone()));
-        self.topic_settings(&own)
+        let first = self.image.topics.topic_by_name(topic).and_then(|topic| topic.partition(PartitionId(0)));
+        self.topic_settings(&own, first.map_or(1, |first| first.replication_factor()))
             .map(|(setting, resolved)| self.describe(setting, resolved, Owner::Topic, detail))
             .collect()
     }
 
     /// The settings of a topic that was created with the values `own`, for the response to CreateTopics.
-    pub(crate) fn created_topic(&self, own: &[ConfigEntry]) -> Vec<CreatableTopicConfigs> {
+    pub(crate) fn created_topic(&self, own: &[ConfigEntry], replicas: usize) -> Vec<CreatableTopicConfigs> {
         let own: BTreeMap<_, _> = own.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
-        let configs = self.topic_settings(&own).map(|(setting, mut resolved)| {
+        let configs = self.topic_settings(&own, replicas).map(|(setting, mut resolved)| {
             let is_sensitive = resolved.redact(setting, &self.settings);
             CreatableTopicConfigs {
                 name: setting.name.to_owned(),
@@ -135,7 +155,11 @@ impl ConfigView {
         configs.collect()
     }
 
-    fn topic_settings(&self, own: &dyn DynamicValues) -> impl Iterator<Item = (&'static Setting, Resolved)> {
+    fn topic_settings(
+        &self,
+        own: &dyn DynamicValues,
+        replicas: usize,
+    ) -> impl Iterator<Item = (&'static Setting, Resolved)> {
         let broker = self.own(&ConfigResource::Broker(self.broker));
         let all = self.own(&ConfigResource::BrokerDefault);
         let layers = BrokerLayers { own: &broker, all: &all, started_with: &self.settings };
@@ -146,10 +170,9 @@ impl ConfigView {
             Table::Topic.settings().iter().filter(|setting| !setting.internal || is_of_mirror(setting));
         let resolve = |setting: &'static Setting| {
             let of_broker = topic_synonyms(setting.name).first().map_or(setting.name, |synonym| synonym.name);
-            (
-                setting,
-                self.with_cluster_default(of_broker, resolve_topic(setting, own, layers), Source::Resource),
-            )
+            let resolved =
+                self.with_cluster_default(of_broker, resolve_topic(setting, own, layers), Source::Resource);
+            (setting, self.with_replicas(setting.name, resolved, replicas))
         };
         let resolved: Vec<_> = shown.map(resolve).collect();
         resolved.into_iter()
@@ -162,9 +185,11 @@ impl ConfigView {
         let layers = BrokerLayers { own: &own, all: &all, started_with: &self.settings };
         let given = |setting: &Setting| self.settings.given_by_name(setting.name).is_some();
         let shown = Table::Server.settings().iter().filter(|setting| !setting.internal || given(setting));
+        let replicas = self.image.safe_replication_factor();
         let shown = shown.map(|setting| {
             let resolved =
                 self.with_cluster_default(setting.name, layers.resolve(setting), Source::DynamicBroker);
+            let resolved = self.with_replicas(setting.name, resolved, replicas);
             self.describe(setting, resolved, Owner::Broker, detail)
         });
         let dynamic = own.0.into_iter().flat_map(|own| own.iter());

@@ -118,15 +118,12 @@ fn new_topic(cluster: &Cluster, topic: CreatableTopic, times: usize) -> Result<N
         }
         configs.push(ConfigEntry { key: config.name, value });
     }
-    let own = |key| u32::try_from(cluster.settings.get(key)).unwrap_or(0);
     Ok(NewTopic {
         name: topic.name,
         partitions: topic.num_partitions,
         replication_factor: i32::from(topic.replication_factor),
         assignments: assignments.collect(),
         configs,
-        broker_partitions: own(keys::NUM_PARTITIONS),
-        broker_replication_factor: own(keys::DEFAULT_REPLICATION_FACTOR),
         ..NewTopic::default()
     })
 }
@@ -153,7 +150,8 @@ async fn submit_topics(
             let reported = topics.into_iter().zip(asked);
             reported
                 .map(|(topic, (name, own))| {
-                    let configs = details.then(|| configs.created_topic(&own));
+                    let replicas = usize::try_from(topic.replication_factor).unwrap_or(1);
+                    let configs = details.then(|| configs.created_topic(&own, replicas));
                     result(name, topic, configs)
                 })
                 .collect()

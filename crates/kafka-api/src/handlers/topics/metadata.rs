@@ -142,9 +142,12 @@ fn suspected_leaders(
 
 /// Creates the topics with the cluster's defaults. The response then takes the result from the metadata.
 async fn create(cluster: &Arc<Cluster>, creation: Creation) {
-    // As in Kafka, this broker's settings come before the controller's (KAFKA-19655). Sample files spell out the
-    // built-in value 1, which leaves the choice to the controller.
-    let own = |key| i32::try_from(cluster.settings.get(key)).ok().filter(|count| *count > 1).unwrap_or(-1);
+    // As in Kafka, this broker's settings come before the controller's (KAFKA-19655). Sample files spell out
+    // Kafka's default of 1, which leaves the choice to the controller.
+    let own = |key| {
+        let given = cluster.settings.given(key).and_then(|_| i32::try_from(cluster.settings.get(key)).ok());
+        given.filter(|count| *count > 1).unwrap_or(-1)
+    };
     let topics = creation.names.iter().map(|name| NewTopic {
         name: name.to_string(),
         partitions: own(keys::NUM_PARTITIONS),

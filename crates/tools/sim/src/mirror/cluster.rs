@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klamm_control::{NewTopic, ProducerIdControl};
 use klamm_log::{Log, LogConfig, MirrorConfig};
-use klamm_metadata::DeletionDefaults;
+use klamm_metadata::BrokerFile;
 use klamm_replica::mirror::is_discarded;
 use klamm_replica::{BrokerState, LeaderRecovery, Registration, ReplicaConfig};
 use klamm_types::{
@@ -68,7 +68,7 @@ impl Cluster {
     /// producer id after that.
     pub(super) fn create_mirror(chance: &mut Chance) -> (Metadata, ProducerId) {
         let mut metadata = Metadata::found(chance);
-        let epoch = metadata.register(BROKERS[0], DeletionDefaults::default());
+        let epoch = metadata.register(BROKERS[0], BrokerFile::default());
         let allocate = |metadata: &mut Metadata| {
             let block = ProducerIdControl::new(&metadata.image).allocate(BROKERS[0], epoch);
             metadata.commit(block.expect("the broker is registered")).first

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_control::ClockPoll;
 use klamm_log::LogConfig;
-use klamm_metadata::{AgreedClock, ConfigResource, DeletionDefaults, REMOTE_STORAGE_ENABLE, is_tiered};
+use klamm_metadata::{AgreedClock, BrokerFile, ConfigResource, REMOTE_STORAGE_ENABLE, is_tiered};
 use klamm_replica::tier::{Sighting, Tiering};
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TierPointer, Timestamp, TopicId};
 
@@ -95,11 +95,11 @@ impl Broker {
         self.process.as_ref()?.clock.agreed(site.now, self.wall(site))
     }
 
-    fn file(&self, site: &Site) -> DeletionDefaults {
+    fn file(&self, site: &Site) -> BrokerFile {
         let given =
             [("log.retention.ms", self.file_retention_ms), ("klamm.trash.retention.ms", site.grace_ms)];
         let given = BTreeMap::from(given.map(|(name, value)| (name, value.to_string())));
-        DeletionDefaults::of_file(|name| given.get(name).map(String::as_str))
+        BrokerFile::new(|name| given.get(name).map(String::as_str))
     }
 
     /// What this broker takes for the store; `None` if its calls fail.

@@ -8,8 +8,8 @@ use klamm_control::{
     FeatureControl, ReplicationControl, RestoreControl,
 };
 use klamm_metadata::{
-    BrokerRegistration, ConfigResource, DeletionDefaults, DirectoryId, IncarnationId, MetadataDelta,
-    MetadataImage, MetadataProvenance, MetadataRecord, PartitionRegistration,
+    BrokerFile, BrokerRegistration, ConfigResource, DirectoryId, IncarnationId, MetadataDelta, MetadataImage,
+    MetadataProvenance, MetadataRecord, PartitionRegistration,
 };
 use klamm_types::{
     BrokerEpoch, BrokerId, Offset, PartitionId, ProducerId, QuorumId, TierPointer, TopicId, TopicName,
@@ -94,7 +94,7 @@ impl Metadata {
     }
 
     /// Registers a broker that has started, and stores the defaults of its file.
-    pub(crate) fn register(&mut self, id: BrokerId, file: DeletionDefaults) -> BrokerEpoch {
+    pub(crate) fn register(&mut self, id: BrokerId, file: BrokerFile) -> BrokerEpoch {
         let epoch = BrokerEpoch(self.offset().next().0);
         self.append(&[MetadataRecord::BrokerRegistered(BrokerRegistration {
             id,

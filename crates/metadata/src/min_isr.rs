@@ -1,0 +1,35 @@
+//! The replication that a topic gets unless someone chooses otherwise.
+
+use crate::MetadataImage;
+
+/// The replicas of a new topic if `default.replication.factor` is not set, and the cluster has so many brokers.
+pub const SAFE_REPLICATION_FACTOR: usize = 3;
+
+impl MetadataImage {
+    /// The replicas of a new topic if `default.replication.factor` is not set. Brokers that are down count too, or a
+    /// restart would leave a topic with too few.
+    pub fn safe_replication_factor(&self) -> usize {
+        let usable = self.cluster.brokers().filter(|broker| self.takes_replicas(broker.id));
+        usable.take(SAFE_REPLICATION_FACTOR).count().max(1)
+    }
+}
+
+/// `min.insync.replicas` as configured.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MinIsr {
+    Set(usize),
+    /// Neither the topic nor the cluster has a value. A record then needs two replicas wherever that still lets one
+    /// replica fail.
+    Unset,
+}
+
+impl MinIsr {
+    /// The minimum for a partition with this replication factor. A value that is set may exceed it.
+    pub fn for_factor(self, replication_factor: usize) -> usize {
+        match self {
+            Self::Set(minimum) => minimum.max(1),
+            Self::Unset if replication_factor >= SAFE_REPLICATION_FACTOR => 2,
+            Self::Unset => 1,
+        }
+    }
+}
