@@ -70,7 +70,7 @@ async fn alarm(cluster: &Cluster) -> Option<String> {
 async fn brokers_refuse_records_without_a_schema_of_their_subject() {
     let mut cluster = three_nodes().await;
     steps!(&cluster;
-        upgrade::the_settings_need_a_feature_which_stays_while_they_are_used,
+        upgrade::the_feature_cannot_be_lowered,
         formats::each_format_is_checked_with_each_strategy,
         formats::the_indexes_of_protobuf_choose_the_subject,
         the_subject_decides_with_its_alias_and_deleted_versions,

@@ -128,7 +128,7 @@ impl ReplicationControl<'_> {
             if is_reserved(draft.image(), id, name) {
                 return Err(TrashError::NameReserved { name: name.clone() });
             }
-            let records = draft.image().records_of_renaming(&trashed.topic, name, false);
+            let records = draft.image().records_of_renaming(&trashed.topic, name);
             records.into_iter().for_each(|record| draft.push(record));
         }
         for (key, value) in trashed.settings.iter() {

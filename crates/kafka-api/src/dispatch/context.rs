@@ -51,7 +51,7 @@ impl ClientSoftware {
     }
 
     pub(crate) fn has(&self, quirk: Quirk) -> bool {
-        quirk.applies_to(self.name(), self.version())
+        quirk.applies_to(self.name())
     }
 }
 

@@ -48,7 +48,7 @@ impl Quirk {
         }
     }
 
-    pub(super) fn applies_to(self, name: Option<&str>, _version: Option<&str>) -> bool {
+    pub(super) fn applies_to(self, name: Option<&str>) -> bool {
         let library = match name {
             None => Library::Unnamed,
             Some("apache-kafka-java") => Library::Java,
@@ -70,11 +70,11 @@ mod tests {
     #[test]
     fn all_bindings_count_as_librdkafka() {
         for name in ["librdkafka", "confluent-kafka-python", "confluent-kafka-go", "node-rdkafka"] {
-            assert!(Quirk::RetriesEndTxn.applies_to(Some(name), None), "{name}");
-            assert!(!Quirk::SplitsLargeBatches.applies_to(Some(name), None), "{name}");
+            assert!(Quirk::RetriesEndTxn.applies_to(Some(name)), "{name}");
+            assert!(!Quirk::SplitsLargeBatches.applies_to(Some(name)), "{name}");
         }
         for name in [Some("kafkajs"), None] {
-            assert!(!Quirk::RetriesEndTxn.applies_to(name, None), "{name:?}");
+            assert!(!Quirk::RetriesEndTxn.applies_to(name), "{name:?}");
         }
     }
 }

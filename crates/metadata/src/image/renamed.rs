@@ -37,16 +37,8 @@ impl MetadataImage {
     }
 
     /// The records that note the new name of `topic`, and forget the topics that are erased.
-    pub fn records_of_renaming(
-        &self,
-        topic: &TopicImage,
-        name: &TopicName,
-        keeps_public_id: bool,
-    ) -> Vec<MetadataRecord> {
-        let public = match keeps_public_id {
-            true => self.public_id(topic.id),
-            false => self.public_id(topic.id).renamed(topic.name.as_str(), name.as_str()),
-        };
+    pub fn records_of_renaming(&self, topic: &TopicImage, name: &TopicName) -> Vec<MetadataRecord> {
+        let public = self.public_id(topic.id).renamed(topic.name.as_str(), name.as_str());
         let record = |topic: TopicId, value| ClusterStateKey::Renamed.record(topic, value);
         let erased = self.renamed_topics().filter(|id| self.live_or_trashed_topic(*id).is_none());
         erased.map(|id| record(id, None)).chain([record(topic.id, Some(public.to_string()))]).collect()

@@ -21,6 +21,6 @@ async fn lower_feature(cluster: &Cluster) -> ErrorCode {
     ErrorCode::from_code(cluster.client().ask_any(&request, PATIENCE).await.unwrap().error_code).unwrap()
 }
 
-pub(super) async fn the_settings_need_a_feature_which_stays_while_they_are_used(cluster: &Cluster) {
+pub(super) async fn the_feature_cannot_be_lowered(cluster: &Cluster) {
     assert_eq!(lower_feature(cluster).await, ErrorCode::FeatureUpdateFailed);
 }

@@ -253,7 +253,7 @@ fn the_factor_of_a_renamed_topic_is_set_by_its_public_id() {
     let mut world = World::new(12, &["", ""]);
     let topic = world.topic("t", 1, 1);
     let stored = world.image.topics.topic(topic).unwrap().clone();
-    for record in world.image.records_of_renaming(&stored, &TopicName::new("u").unwrap(), false) {
+    for record in world.image.records_of_renaming(&stored, &TopicName::new("u").unwrap()) {
         world.record(record);
     }
     world.goal(Goal::Replicas(topic.renamed("t", "u"), 2));
