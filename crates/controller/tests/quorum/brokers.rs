@@ -22,7 +22,8 @@ use crate::fixture::*;
 /// A broker as controllers see it: a listener, a registration, a session.
 pub(crate) struct FakeBroker {
     runtime: Runtime,
-    listener: TcpListener,
+    /// How many of the controllers that ran at its start have yet to probe it.
+    probes_due: watch::Receiver<usize>,
     epoch: i64,
     /// The newest response to a heartbeat.
     accepted: watch::Receiver<Option<pb::heartbeat_response::Result>>,
@@ -90,7 +91,9 @@ impl Cluster {
         let (accepted_sender, accepted) = watch::channel(None);
         let (beating, beats) = watch::channel(true);
         let controllers: Vec<NodeAddress> = self.addresses.values().cloned().collect();
-        let broker = FakeBroker { runtime: runtime(), listener, epoch, accepted, beating };
+        let (probed, probes_due) = watch::channel(self.nodes.len());
+        let broker = FakeBroker { runtime: runtime(), probes_due, epoch, accepted, beating };
+        broker.runtime.spawn(answer_probes(listener, probed));
         broker.runtime.spawn(async move {
             let channels = ChannelPool::default();
             // Try all controllers: those that are not active end the session at once.
@@ -102,6 +105,20 @@ impl Cluster {
         });
         broker.wait_for(|accepted| !accepted.fenced);
         broker
+    }
+}
+
+async fn answer_probes(listener: TcpListener, due: watch::Sender<usize>) {
+    listener.set_nonblocking(true).unwrap();
+    let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+    loop {
+        let (socket, _) = listener.accept().await.unwrap();
+        let due = due.clone();
+        tokio::spawn(async move {
+            if klamm_rpc::answer_probe(socket, false).await.is_ok() {
+                due.send_modify(|due| *due = due.saturating_sub(1));
+            }
+        });
     }
 }
 
@@ -162,8 +179,12 @@ impl FakeBroker {
     }
 
     /// Closes its sockets, as when its process is killed.
-    fn kill(self) {
-        drop(self.listener);
+    fn kill(mut self) {
+        // A probe that is cut off looks like a proxy, behind which a closed port proves nothing.
+        self.runtime.block_on(async {
+            let probed = self.probes_due.wait_for(|due| *due == 0);
+            tokio::time::timeout(PATIENCE, probed).await.expect("every controller probes it").unwrap();
+        });
         self.runtime.shutdown_timeout(PATIENCE);
     }
 }
