@@ -1,6 +1,6 @@
 """Runs the Helm chart on a real Kubernetes while clients write, and checks their records after each step.
 
-KLAMM_BIN names the program to test, and KLAMM_OLD_BIN the release 0.4.0, from which some steps start. It
+KLAMM_BIN names the program to test, and KLAMM_OLD_BIN the release 0.6.0, from which some steps start. It
 needs root, and a Python with confluent-kafka. A failed run keeps its directory, with the logs of all pods.
 """
 
@@ -19,13 +19,13 @@ from typing import Any
 
 from cluster import Cluster
 from failures import FAILURES
-from installations import applied, released, released_applied, subchart
+from installations import applied, released, subchart
 from layout import Failure, require
 from steps import FIRST_TAG, SECOND_TAG, STEPS, install, scaling
 from takeover import RELEASED_TAG, takeover
 
 ON_ONE_RELEASE = [*STEPS, *FAILURES, scaling]
-FROM_RELEASED = [released, released_applied, takeover]
+FROM_RELEASED = [released, takeover]
 INSTALLATIONS = [applied, subchart, *FROM_RELEASED]
 NAMES = [step.__name__ for step in (*ON_ONE_RELEASE, *INSTALLATIONS)]
 START = time.monotonic()

@@ -8,10 +8,8 @@ from cluster import Cluster
 from layout import WORKSPACE, require, run, wait_for
 from release import CHART, PARTITIONS, TIMEOUT, Release, fails
 from steps import FIRST_TAG, login, self_signed
-from takeover import RELEASED_TAG
+from takeover import RELEASED_COMMIT, RELEASED_TAG
 
-# The release 0.4.0, which has the first chart.
-CHART_COMMIT = "af35dcb"
 VALUES = {
     "image": {"tag": FIRST_TAG},
     "antiAffinity": "none",
@@ -27,32 +25,28 @@ def start_load(release: Release, count: int) -> None:
     release.start_client("orders", {**login(release), "bootstrap.servers": address}, on_node=True)
 
 
-def apply(release: Release, *values: str, chart: Path = CHART) -> None:
+def apply(release: Release, *values: str) -> None:
     options = [f"--set={value}" for value in values]
-    manifest = release.helm("template", release.name, chart, "--values=-", *options, stdin=json.dumps(VALUES))
+    manifest = release.helm("template", release.name, CHART, "--values=-", *options, stdin=json.dumps(VALUES))
     release.kubectl("apply", "--filename=-", stdin=manifest)
 
 
-def first_chart(cluster: Cluster) -> Path:
-    archive = cluster.directory / "first-chart.tgz"
-    tree = f"{CHART_COMMIT}:deploy/helm"
+def released_chart(cluster: Cluster) -> Path:
+    archive = cluster.directory / "released-chart.tgz"
+    tree = f"{RELEASED_COMMIT}:deploy/helm"
     run("git", "-C", WORKSPACE, "archive", f"--output={archive}", tree, "klamm")
     return archive
 
 
 def released(cluster: Cluster) -> Release:
-    """A release of 0.4.0 survives wrong values, takes this chart under load, and goes back."""
+    """The last release survives wrong values, takes this chart under load, and goes back."""
     release = Release(cluster, "released", "kafka")
     values = json.dumps({**VALUES, "image": {"tag": RELEASED_TAG}})
-    release.helm("install", "kafka", first_chart(cluster), "--values=-", TIMEOUT, stdin=values)
+    release.helm("install", "kafka", released_chart(cluster), "--values=-", TIMEOUT, stdin=values)
     start_load(release, 3)
     volumes = release.volumes()
-    with fails("set image.tag to the version of the chart"):
-        release.upgrade()
     release.upgrade_in_vain(f"image.tag={FIRST_TAG},antiAffinity=required")
     release.lose_beside_stuck_pod(1)
-    # The old chart has no guard, so the hold must end first, as the manual says.
-    release.kubectl("delete", "deployment", "kafka-guard", "--cascade=foreground")
     release.helm("rollback", "kafka", "1", TIMEOUT)
     release.wait_until_healthy(3)
     release.upgrade(f"image.tag={FIRST_TAG}")
@@ -63,27 +57,6 @@ def released(cluster: Cluster) -> Release:
     release.wait_until_healthy(3)
     release.require_image(RELEASED_TAG)
     require(release.volumes() == volumes, "a node has got a new volume")
-    return release
-
-
-def released_applied(cluster: Cluster) -> Release:
-    """`kubectl apply` over 0.4.0 cannot know its selectors. The guard restores them."""
-    release = Release(cluster, "released-applied", "kafka")
-    apply(release, "replicaCount=1", f"image.tag={RELEASED_TAG}", chart=first_chart(cluster))
-    start_load(release, 1)
-    with fails("Forbidden"):
-        apply(release, "replicaCount=1")
-    wait_for_refusal(release, "set legacySelectors to true")
-    release.wait_for_guard("kafka-console has its selector back")
-    selector = release.objects("services")["kafka-nodes"]["spec"]["selector"]
-    require(selector == {"app.kubernetes.io/name": "kafka"}, f"the Service selects {selector}")
-    # DNS may remember that the name had no address for a moment.
-    host = f"kafka-0.kafka-nodes.{release.namespace}.svc"
-    wait_for("DNS knows the node", lambda: cluster.run("getent", "ahosts", host, on_node=True))
-    release.check_clients()
-    apply(release, "replicaCount=1", "legacySelectors=true")
-    release.wait_until_healthy(1)
-    release.require_image(FIRST_TAG)
     return release
 
 

@@ -7,14 +7,14 @@ from layout import WORKSPACE, require, run
 from release import CHART, PARTITIONS, TIMEOUT, Release
 from steps import FIRST_TAG
 
-# The last release without a chart.
-MANIFEST_COMMIT = "7376100"
+# The release 0.6.0, which is the last one with a plain manifest.
+RELEASED_COMMIT = "cd5742c4"
 RELEASED_TAG = "released"
 
 
 def start_from_manifest(cluster: Cluster) -> Release:
-    manifest = run("git", "-C", WORKSPACE, "show", f"{MANIFEST_COMMIT}:deploy/kubernetes/klamm.yaml")
-    manifest = manifest.replace("image: klamm\n", f"image: klamm:{RELEASED_TAG}\n")
+    manifest = run("git", "-C", WORKSPACE, "show", f"{RELEASED_COMMIT}:deploy/kubernetes/klamm.yaml")
+    manifest = manifest.replace('image: "klamm:0.6.0"\n', f"image: klamm:{RELEASED_TAG}\n")
     # A rule about a label that the machine lacks lets all pods run on it.
     manifest = manifest.replace("topologyKey: kubernetes.io/hostname", "topologyKey: none")
     release = Release(cluster, "manifest")

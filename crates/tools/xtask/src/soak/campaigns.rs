@@ -4,8 +4,6 @@ use super::work::{Work, tests, unit_tests, with_nodes};
 
 /// The last release, from which the rolling upgrade starts.
 const RELEASED_COMMIT: &str = "cd5742c4";
-/// It has the first Helm chart, an older journal format, and no ACLs for networks.
-const RELEASE_0_4_0: &str = "af35dcb";
 
 /// The faults that need no special disks and are quickly over, so that many of them fit into one run.
 const FAULTS: &str = "calm=2,leader=12,follower=3,leader-and-controller=5,term=4,pause=6,mute=4,deaf=4,pair=2,wipe=2,flip=4,damage=2";
@@ -23,9 +21,9 @@ pub(crate) struct Campaign {
 pub(crate) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "faults",
-        what: "50 kills, pauses, cuts and damaged files, and 20 power cuts, under four clients",
+        what: "50 kills, pauses, cuts and damaged files, also with default settings, and 20 power cuts, under four clients",
         minutes: 4,
-        work: Work::Tests(with_nodes(&["four_hundred_faults", "fifty_power_cuts"]).at_a_time(2).with(&[
+        work: Work::Tests(with_nodes(&["four_hundred_faults", "fifty_power_cuts"]).at_a_time(3).with(&[
             ("KLAMM_CHAOS_FAULTS", FAULTS),
             ("KLAMM_CHAOS_OUTAGES", "all=8,all-one-late=6,majority=4,between-pauses=2"),
         ])),
@@ -385,7 +383,7 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
         what: "the Helm chart on a real Kubernetes under load: upgrades that work or fail, lost volumes, scaling",
         minutes: 50,
         work: Work::Tests(
-            with_nodes(&["kubernetes_is_installed", "the_chart_loses_no_record"]).upgrading(RELEASE_0_4_0),
+            with_nodes(&["kubernetes_is_installed", "the_chart_loses_no_record"]).upgrading(RELEASED_COMMIT),
         ),
     },
 ];
