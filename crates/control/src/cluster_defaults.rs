@@ -102,7 +102,9 @@ fn adopt(
     let unchanged = earlier.iter().map(asked).fold(agreed, DeletionDefaults::shared_with);
     // Removing a line that the cluster has not applied does not ask for the built-in value.
     let of_no_broker = earlier.iter().map(|file| file.values).fold(stored, DeletionDefaults::without);
-    let removed = DeletionDefaults::BUILT_IN.only_those_of(of_no_broker);
+    let omitted =
+        files.iter().map(|file| file.omitted).fold(DeletionDefaults::default(), DeletionDefaults::or);
+    let removed = omitted.only_those_of(of_no_broker);
     let new = agreed.without(unchanged).without(declined).without(removed);
     // A dynamic setting of one broker must not raise the stored value, which would outlast that setting.
     let written = image.cluster.brokers().filter_map(|broker| Some(image.reported_file(broker.id)?.values));

@@ -8,7 +8,7 @@ import urllib.request
 from collections.abc import Collection
 from contextlib import ExitStack
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from .finding import Finding
 from .node import Node, Settings
@@ -39,6 +39,7 @@ class Cluster(Terminal):
         self.settings: Settings = {}
         self.records: list[Record] = []
         self.partitions: dict[str, int] = {}
+        self.unreplicated: set[str] = set()
         self.subjects = {""}
         self.followed: set[str] = set()
         self.cleanup = ExitStack()
@@ -107,7 +108,10 @@ class Cluster(Terminal):
 
     def create(self, topic: str, partitions: int = 1, settings: Settings | None = None, replicas: int | None = None) -> None:
         options = "".join(f" -c {name}={value}" for name, value in (settings or {}).items())
-        self.klamm(f"topic create {topic} -p {partitions} -r {replicas or min(len(self.nodes), 3)}{options}")
+        replicas = replicas or min(len(self.nodes), 3)
+        self.klamm(f"topic create {topic} -p {partitions} -r {replicas}{options}")
+        if replicas == 1:
+            self.unreplicated.add(topic)
         self.partitions[topic] = partitions
 
     def create_on(self, topic: str, brokers: str, settings: Settings | None = None) -> None:
@@ -141,11 +145,19 @@ class Cluster(Terminal):
         self.partitions.pop(topic, None)
         self.records = [record for record in self.records if record.topic != topic]
 
+    def findings(self, subject: str, check: bool = False) -> list[dict[str, Any]]:
+        """The findings of `klamm why`, without the notice about topics that the scenario gave one replica on purpose."""
+
+        def is_intended(row: dict[str, Any]) -> bool:
+            return row["code"] == "single-replica" and set(row["command"].split(" -- ")[1].split()) <= self.unreplicated
+
+        return [row for row in self.rows(f"why {subject}", check) if not is_intended(row)]
+
     def expect(self, code: str, subject: str = "", saying: str = "", beside: Collection[str] = ()) -> Finding:
         """Waits until `klamm why` has exactly one finding apart from those `beside`, with this code and text."""
 
         def look() -> Finding:
-            rows = [row for row in self.rows(f"why {subject}", check=False) if row["code"] not in beside]
+            rows = [row for row in self.findings(subject) if row["code"] not in beside]
             is_found = [row["code"] for row in rows] == [code] and saying in json.dumps(rows[0])
             assert is_found, "".join(f"\n{row['code']}: {row['what']} {row['evidence']}" for row in rows) or "no finding"
             return Finding(self, rows[0])
@@ -158,7 +170,7 @@ class Cluster(Terminal):
     def check(self) -> None:
         """Checks that the cluster becomes healthy, has each record once at its offset, and takes new records."""
         for subject in sorted(self.subjects):
-            wait_for("the end of all findings", lambda subject=subject: self.klamm(f"why {subject} --json") == "")
+            wait_for("the end of all findings", lambda subject=subject: not self.findings(subject, check=True))
         self.klamm("cluster health --wait 60")
         for topic, partitions in self.partitions.items():
             expected = sorted(record for record in self.records if record.topic == topic)

@@ -10,7 +10,7 @@ def the_topics_of_a_grown_cluster_get_safe_replication(cluster: Cluster) -> None
     cluster.start(1, {"klamm.registry.listener": "{host}:8081"})
     cluster.klamm("topic create orders")
     cluster.write("orders")
-    wait_for("the registry's topic", lambda: "_schemas" in cluster.klamm("topic describe _schemas"))
+    wait_for("the registry", lambda: cluster.klamm("schema register orders-key - --type avro", stdin='"string"'))
     assert "nothing is wrong" in cluster.klamm("why")
     start_new_broker(cluster)
     start_new_broker(cluster)

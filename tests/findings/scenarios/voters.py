@@ -23,6 +23,7 @@ def configured_voters_get_their_votes(cluster: Cluster) -> None:
     cluster.expect("voter-missing").follow({}, when="should vote")
     cluster.nodes[1].kill()
     cluster.klamm(f"topic create after -r 1 --bootstrap-server {cluster.host(2)}:9092")
+    cluster.unreplicated.add("after")
     cluster.nodes[1].start()
     cluster.klamm("cluster health --wait 120")
     # A node that was removed on purpose is still in all settings, and may run without a finding.

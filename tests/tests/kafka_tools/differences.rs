@@ -14,6 +14,7 @@ pub(crate) struct Difference {
 }
 
 const WORDS: &str = "the error code is the same; only the text differs";
+const SAFE_REPLICATION: &str = "by default, one lost disk loses no acknowledged record";
 
 /// All differences. Remove those that no longer occur.
 pub(crate) const DIFFERENCES: &[Difference] = &[
@@ -30,6 +31,24 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         ],
         klamm: &["Topic: orders\tTopicId: ID\tPartitionCount: 3\tReplicationFactor: 3\tConfigs:"],
         why: "Kafka's setting of the cluster, as above, shows with every topic",
+    },
+    Difference {
+        steps: "topic-describe-overrides",
+        kafka: &["Topic: default\tTopicId: ID\tPartitionCount: 1\tReplicationFactor: 1\t*"],
+        klamm: &["Topic: default\tTopicId: ID\tPartitionCount: 1\tReplicationFactor: 3\t*"],
+        why: SAFE_REPLICATION,
+    },
+    Difference {
+        steps: "config-broker-describe-all",
+        kafka: &[" default.replication.factor=1 *"],
+        klamm: &[" default.replication.factor=3 *"],
+        why: SAFE_REPLICATION,
+    },
+    Difference {
+        steps: "config-topic-describe-all config-defaults-in-topic config-broker-describe-all",
+        kafka: &[" min.insync.replicas=1 *, DEFAULT_CONFIG:min.insync.replicas=1}"],
+        klamm: &[" min.insync.replicas=1 *, DEFAULT_CONFIG:min.insync.replicas=2}"],
+        why: SAFE_REPLICATION,
     },
     Difference {
         steps: "topic-create-bad-name",

@@ -24,7 +24,10 @@ async fn another_broker_backs_up_when_the_first_cannot_and_three_backups_are_kep
     let store = TestStore::directory().unwrap();
     std::os::unix::fs::symlink(store.file("klamm"), store.file("mount2")).unwrap();
     let url = format!("file://{}", store.file("mount{node}").display());
-    let spec = nodes(2, &store).with("klamm.remote.url", &url).with("klamm.remote.backup.interval.ms", "100");
+    let spec = nodes(2, &store)
+        .with_long_timeouts()
+        .with("klamm.remote.url", &url)
+        .with("klamm.remote.backup.interval.ms", "100");
     let cluster = Cluster::start(&spec).await.unwrap();
     for name in ["topic-a", "topic-b", "topic-c", "topic-d"] {
         create(&cluster, name, "").await;

@@ -135,7 +135,7 @@ async fn a_value_that_differs_changes_nothing_and_its_alarm_has_the_remedy() {
     cluster.wait_ready().await.unwrap();
     let run = async |line: &str| klamm(&cluster, line).await.unwrap();
 
-    let remedy = command_of_alarm(&cluster, 2, "min.insync.replicas=1, but").await;
+    let remedy = command_of_alarm(&cluster, 2, "the default min.insync.replicas, but").await;
     assert_eq!(remedy, "config set brokers offsets.retention.minutes=5 min.insync.replicas=2");
     let shown = run("config get broker/2 min.insync.replicas").await;
     assert!(Vec::from_iter(shown.split_whitespace()).ends_with(&["2", "cluster"]), "{shown}");

@@ -156,12 +156,9 @@ fn only_a_written_value_shortens_retention() {
             files.finalize(&[OMITTED, OMITTED]);
             files.start(1, built_in);
             assert_eq!(files.applied(), long);
-            if !is_finalized {
-                files.set(ALL, built_in);
-                files.unset(ALL);
-            }
             files.start(2, built_in);
-            assert_eq!(files.applied(), built_in);
+            // A value that was declined before the upgrade was finalized stays so, until it is set for all brokers.
+            assert_eq!(files.applied(), if is_finalized { built_in } else { long });
         }
     }
 }

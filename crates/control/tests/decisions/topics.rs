@@ -43,7 +43,7 @@ fn a_topic_is_created_with_its_partitions_and_settings() {
     assert_eq!(cluster.log.last().map(Vec::len), Some(8), "all of it in one entry");
     let defaults =
         cluster.create(NewTopic { name: "d".to_owned(), ..NewTopic::default() }).expect("possible");
-    assert_eq!((defaults.partitions, defaults.replication_factor), (1, 1));
+    assert_eq!((defaults.partitions, defaults.replication_factor), (1, 3));
 }
 
 #[test]

@@ -281,8 +281,13 @@ fn a_full_disk_is_relieved_and_unequal_sizes_are_exchanged() {
     assert_eq!(full.settle(), []);
 
     let mut uneven = World::new(15, &["", ""]);
-    let topic =
-        uneven.create(NewTopic { name: "t".to_owned(), partitions: Some(8), ..NewTopic::default() }, |_| GIB);
+    let new = NewTopic {
+        name: "t".to_owned(),
+        partitions: Some(8),
+        replication_factor: Some(1),
+        ..NewTopic::default()
+    };
+    let topic = uneven.create(new, |_| GIB);
     (1..=2).for_each(|id| _ = uneven.capacities.insert(BrokerId(id), 100 * GIB));
     let on_first = |world: &World| -> Vec<_> {
         (0..8).filter(|partition| world.replicas(topic, *partition) == [1]).collect()

@@ -230,7 +230,7 @@ fn a_broker_shows_the_applied_retention_also_in_the_unit_of_its_file() {
         let file = BrokerFile::new(|name| (name == "log.retention.hours").then_some("720"));
         let stored = format!("log.retention.ms={applied_ms}");
         test.learn(&[
-            file.record(BrokerId(1)),
+            klamm_metadata::MetadataImage::empty().interpret(file).record(BrokerId(1)),
             setting(ConfigResource::Planner, ClusterStateKey::ClusterDefaults.text(), &stored),
         ]);
         assert_eq!(only(&test, BROKER, "1", "log.retention.hours").value.as_deref(), Some(hours));

@@ -20,6 +20,8 @@ use crate::handlers::cluster::Cluster;
 /// The protocol's number for `DYNAMIC_BROKER_LOGGER_CONFIG`.
 const BROKER_LOGGER_SOURCE: i8 = 6;
 
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
 /// The type of the resource whose settings are described.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
@@ -90,8 +92,15 @@ impl ConfigView {
 
     /// Shows the number that applies with so many `replicas`, for the settings whose default depends on them.
     fn with_replicas(&self, name: &str, mut resolved: Resolved, replicas: usize) -> Resolved {
+        if name == MIN_INSYNC_REPLICAS {
+            let is_finalized = self.image.features.is_finalized_for_0_7();
+            let built_in = if is_finalized { MinIsr::Unset.for_factor(replicas) } else { 1 };
+            for default in resolved.candidates.iter_mut().filter(|one| one.source == Source::Default) {
+                default.value = Some(built_in.to_string());
+            }
+        }
         let number = match name {
-            "min.insync.replicas" if resolved.source != Source::Resource => self.min_isr.for_factor(replicas),
+            MIN_INSYNC_REPLICAS if resolved.source != Source::Resource => self.min_isr.for_factor(replicas),
             "default.replication.factor" if resolved.source == Source::Default => replicas,
             _ => return resolved,
         };
