@@ -86,7 +86,8 @@ const KAFKA: [Row; 37] = [
     ("message.timestamp.type", Kind::String, "CreateTime", &["CreateTime", "LogAppendTime"], &["createtime", ""]),
     ("min.cleanable.dirty.ratio", Kind::Double, "0.5", &["0", "1", "0.25", "5e-1"], &["-0.1", "1.01", "NaN", "half", ""]),
     ("min.compaction.lag.ms", Kind::Long, "0", &["0", "9223372036854775807"], &["-1"]),
-    ("min.insync.replicas", Kind::Int, "1", &["1", " 2 "], &["0", "-1"]),
+    // Kafka's default is 1.
+    ("min.insync.replicas", Kind::Int, "2", &["1", " 2 "], &["0", "-1"]),
     ("preallocate", Kind::Boolean, "false", &["true", "False"], &["yes", "1", ""]),
     ("remote.copy.lag.bytes", Kind::Long, "-1", &["-1"], &["-2", "x"]),
     ("remote.copy.lag.ms", Kind::Long, "0", &["0"], &["-2", "x"]),
