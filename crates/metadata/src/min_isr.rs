@@ -1,18 +1,7 @@
 //! The replication that a topic gets unless someone chooses otherwise.
 
-use crate::MetadataImage;
-
 /// The replicas of a new topic if `default.replication.factor` is not set, and the cluster has so many brokers.
 pub const SAFE_REPLICATION_FACTOR: usize = 3;
-
-impl MetadataImage {
-    /// The replicas of a new topic if `default.replication.factor` is not set. Brokers that are down count too, or a
-    /// restart would leave a topic with too few.
-    pub fn safe_replication_factor(&self) -> usize {
-        let usable = self.cluster.brokers().filter(|broker| self.takes_replicas(broker.id));
-        usable.take(SAFE_REPLICATION_FACTOR).count().max(1)
-    }
-}
 
 /// `min.insync.replicas` as configured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

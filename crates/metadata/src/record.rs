@@ -6,7 +6,7 @@ use klamm_types::{
 };
 
 use crate::{
-    AclChange, BrokerChanged, BrokerRegistration, ClusterStateKey, ConfigResource, DefaultsOwner,
+    AclChange, BrokerChanged, BrokerFile, BrokerRegistration, ClusterStateKey, ConfigResource, DefaultsOwner,
     DeletionDefaults, MetadataImage, PartitionChanged, PartitionRegistration, RegistryFact, Timeline,
     Undeletion,
 };
@@ -159,6 +159,18 @@ impl AclChange<'_> {
 impl From<RegistryFact<'_>> for MetadataRecord {
     fn from(fact: RegistryFact<'_>) -> Self {
         Self::ConfigChanged { resource: ConfigResource::Planner, key: fact.key(), value: Some(fact.value()) }
+    }
+}
+
+impl BrokerFile {
+    /// Returns the record that stores this as the file of `broker`.
+    pub fn record(&self, broker: BrokerId) -> MetadataRecord {
+        let key = DefaultsOwner::Broker(broker).key();
+        MetadataRecord::ConfigChanged {
+            resource: ConfigResource::Planner,
+            key,
+            value: Some(self.to_string()),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use klamm_types::BrokerId;
 
 use super::defaults::unset_names;
-use crate::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MetadataRecord};
+use crate::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage};
 
 /// The defaults of one broker, and which of them no one has written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,16 +43,6 @@ impl BrokerFile {
     fn from_values_alone(values: DeletionDefaults) -> Self {
         let values = values.with_unset_minimum_as_one();
         Self { values, omitted: values.shared_with(DeletionDefaults::BUILT_IN) }
-    }
-
-    /// Returns the record that stores this as the file of `broker`.
-    pub fn record(&self, broker: BrokerId) -> MetadataRecord {
-        let key = DefaultsOwner::Broker(broker).key();
-        MetadataRecord::ConfigChanged {
-            resource: ConfigResource::Planner,
-            key,
-            value: Some(self.to_string()),
-        }
     }
 }
 

@@ -95,6 +95,13 @@ impl fmt::Display for NodeGoal {
 }
 
 impl MetadataImage {
+    /// The replicas of a new topic if `default.replication.factor` is not set. Brokers that are down count too, or a
+    /// restart would leave a topic with too few.
+    pub fn safe_replication_factor(&self) -> usize {
+        let usable = self.cluster.brokers().filter(|broker| self.takes_replicas(broker.id));
+        usable.take(crate::SAFE_REPLICATION_FACTOR).count().max(1)
+    }
+
     pub fn goals(&self) -> impl Iterator<Item = Goal> {
         self.configs.of_planner("").filter_map(|(key, value)| Goal::parse(key, value))
     }
