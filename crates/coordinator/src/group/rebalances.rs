@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use klamm_types::{Rebalance, RebalanceCause, RebalanceHistory, RebalanceMember};
+use klamm_types::{Rebalance, RebalanceCause, RebalanceHistory, RebalanceMember, Timestamp};
 
 use super::GroupId;
 use super::classic::State;
-use super::shard::{GroupShard, Membership, Step};
+use super::shard::{Group, GroupShard, Membership, Step};
 
 /// Clients choose their ids and reasons, which may have 32 KiB.
 const TEXT_CHARS_MAX: usize = 200;
@@ -50,6 +50,17 @@ impl GroupShard {
     pub(super) fn rebalance_history(&self, id: &str) -> RebalanceHistory {
         let rebalances = self.group(id).and_then(|group| group.rebalances.as_ref());
         rebalances.map(|known| known.history.clone()).unwrap_or_default()
+    }
+}
+
+impl Group {
+    /// Whether `member` is known to have joined after `time`.
+    pub(super) fn has_joined_since(&self, member: &str, time: Timestamp) -> bool {
+        let recent =
+            self.rebalances.iter().flat_map(|known| &known.history.recent).take_while(|one| one.at > time);
+        recent
+            .filter(|one| one.cause == RebalanceCause::Joined)
+            .any(|one| one.member.as_ref().is_some_and(|it| it.id == member))
     }
 }
 

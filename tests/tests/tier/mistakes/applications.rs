@@ -81,8 +81,6 @@ pub(super) struct Applications {
     reports: Reports,
     /// The operator has asked to delete the records that were sent before this time.
     kept_since: Timestamp,
-    /// When the topic was deleted, if it is then created again.
-    pub(super) replaced_at: Timestamp,
 }
 
 impl Applications {
@@ -104,7 +102,6 @@ impl Applications {
             programs: programs.into(),
             reports: Reports::default(),
             kept_since: Timestamp(0),
-            replaced_at: Timestamp(0),
         };
         // Java starts last, and the others would take the processors from it.
         applications.pause_producers().await;
@@ -184,12 +181,6 @@ impl Applications {
         .await;
     }
 
-    /// Remembers what the consumers have committed so far, before the topic is replaced.
-    pub(super) fn note_commits(&mut self) {
-        self.reports();
-        self.reports.note_commits();
-    }
-
     /// Lets the consumers work, and waits until the members of the groups have lost the deleted topic.
     pub(super) async fn notice_deletion(&mut self) {
         self.set("busy", false);
@@ -234,13 +225,7 @@ impl Applications {
         })
         .await;
         self.process().await;
-        let repeats = self.reports.check(&CONSUMERS, |role| {
-            // As in Kafka, a late commit counts for the new topic, so the undeleted one lacks it.
-            let counts = |value: &&String| {
-                sent_at(value) > self.replaced_at || role.committed_earlier.contains(*value)
-            };
-            none("has repeated", role.repeated.iter().filter(counts))
-        });
+        let repeats = self.reports.check(&CONSUMERS, |role| none("has repeated", &role.repeated));
         repeats.unwrap_or_else(|problems| panic!("committed records were delivered again:{problems}"));
     }
 }

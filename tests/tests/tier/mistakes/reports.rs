@@ -28,8 +28,6 @@ pub(super) struct Role {
     pub(super) acknowledged: BTreeMap<String, String>,
     pub(super) processed: BTreeSet<String>,
     committed: BTreeSet<String>,
-    /// What it had committed at the last [`Reports::note_commits`].
-    pub(super) committed_earlier: BTreeSet<String>,
     /// The values that it has got again after it had committed them.
     pub(super) repeated: BTreeSet<String>,
     /// When a producer last had nothing in flight, or a member no partition.
@@ -41,10 +39,6 @@ pub(super) struct Role {
 pub(super) struct Reports(BTreeMap<String, Role>);
 
 impl Reports {
-    pub(super) fn note_commits(&mut self) {
-        self.0.values_mut().for_each(|role| role.committed_earlier.clone_from(&role.committed));
-    }
-
     pub(super) fn add(&mut self, line: &str) {
         let [name, event, detail] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
             panic!("an application has printed {line}")

@@ -174,10 +174,8 @@ impl Trial<'_> {
     /// The new topic has one partition fewer, and all applications work with it before the undelete.
     async fn take_name(&mut self) {
         self.applications.build_backlog(self.cluster).await;
-        self.applications.note_commits();
         delete(self.cluster, self.topic).await;
         let deleted_at = setup::now();
-        self.applications.replaced_at = deleted_at;
         self.applications.write(self.cluster).await;
         self.applications.process_since(deleted_at).await;
         self.undelete("");

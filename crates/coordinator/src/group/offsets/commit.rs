@@ -14,7 +14,7 @@ use klamm_protocol::messages::{
 };
 use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
-use super::placement::{Place, STALE_POSITION_MS_MAX, deleted_owner, may_predate, suspended_name};
+use super::placement::{Place, STALE_POSITION_MS_MAX, deleted_origin, suspended_name};
 use super::step::OffsetStep;
 use crate::RequestId;
 use crate::group::caller::Committer;
@@ -168,13 +168,23 @@ impl OffsetStep<'_, '_> {
             let mut topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let mut value = self.committed_offset(partition)?;
             let partition = PartitionId(partition.partition);
-            let image = &self.step.context.image;
-            value.leader_epoch.take_if(|epoch| may_predate(image, value.topic_id, partition, *epoch));
-            if let Some(old) =
-                deleted_owner(image, value.topic_id, partition).filter(|_| committer.epoch >= 0)
+            let context = self.step.context;
+            let known = self.shard.group(group);
+            if known.is_none_or(|group| group.offsets.get(&topic, partition).is_none())
+                && let Some(old) = deleted_origin(&context.image, partition, &value)
             {
-                // It would skip records if the new topic gets this partition later.
-                (topic, value.topic_id) = (suspended_name(old), old);
+                let is_gone = context.image.topics.partition(value.topic_id, partition).is_none();
+                if committer.epoch < 0 {
+                    // An administrator may have loaded the same records again. The epoch would make them look truncated.
+                    value.leader_epoch = None;
+                } else if is_gone
+                    || known.is_some_and(|group| {
+                        group.is_late(context, committer.member, (old, partition), &value)
+                    })
+                {
+                    // It would skip records of the new topic, and an undelete would repeat those of the old one.
+                    (topic, value.topic_id) = (suspended_name(old), old);
+                }
             }
             self.write(GroupRecord::Offset { group: Arc::clone(&id), topic, partition, value: Some(value) });
             Ok(())

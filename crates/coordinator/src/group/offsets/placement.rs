@@ -7,9 +7,11 @@
 //! The place follows from the metadata alone, so a coordinator need not have seen the deletion or the undelete.
 
 use klamm_metadata::MetadataImage;
-use klamm_types::{LeaderEpoch, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
+use klamm_types::{PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
 use super::store::{GroupOffsets, StoredOffset};
+use crate::Context;
+use crate::group::{CommittedOffset, Group};
 
 pub(in crate::group) const SUSPENDED_PREFIX: &str = "__deleted.";
 /// How long a consumer may hold records of a topic that has lost its name: the default `max.poll.interval.ms`.
@@ -25,34 +27,18 @@ pub(super) fn is_suspended(name: &TopicName, offset: &StoredOffset) -> bool {
     name.as_str().strip_prefix(SUSPENDED_PREFIX).is_some_and(|id| id.parse() == Ok(offset.value.topic_id))
 }
 
-/// The deleted topic of the same name that has `partition`, if `topic` lacks it.
-pub(super) fn deleted_owner(
+/// The deleted topic from which `offset` is, although it is committed for a new topic of that name. The partition or
+/// the leader epoch shows that, since the new topic begins above the deleted one's.
+pub(super) fn deleted_origin(
     image: &MetadataImage,
-    topic: TopicId,
     partition: PartitionId,
+    offset: &CommittedOffset,
 ) -> Option<TopicId> {
-    let new = image.topics.topic(topic).filter(|new| new.partition(partition).is_none())?;
+    let new = image.topics.topic(offset.topic_id)?;
     let old = image.deleted_namesake(new)?;
-    old.partition(partition).map(|_| old.id)
-}
-
-/// Whether `epoch` may be older than the partition's first one, which is above those of a deleted topic of that name.
-/// A consumer that validates such an epoch (KIP-320) would find a truncation, and begin again at offset 0.
-///
-/// Some clients always commit epoch 0, also long after the deleted topic has left the trash.
-pub(super) fn may_predate(
-    image: &MetadataImage,
-    topic: TopicId,
-    partition: PartitionId,
-    epoch: LeaderEpoch,
-) -> bool {
-    let Some(new) = image.topics.topic(topic) else { return false };
-    let is_of_deleted = || {
-        let old = image.deleted_namesake(new);
-        old.is_some_and(|old| old.partitions().any(|(_, old)| epoch <= old.leader_epoch))
-    };
-    new.partition(partition).is_some_and(|current| epoch < current.leader_epoch)
-        && (epoch.0 == 0 || is_of_deleted())
+    let last_epoch = old.partition(partition)?.leader_epoch;
+    let is_older = |than| offset.leader_epoch.is_some_and(|epoch| epoch <= last_epoch && epoch < than);
+    new.partition(partition).is_none_or(|current| is_older(current.leader_epoch)).then_some(old.id)
 }
 
 /// Where the offsets of a topic belong.
@@ -97,6 +83,25 @@ pub(in crate::group) struct Misplaced<'a> {
     /// The producer in whose transaction the offset is pending.
     pub(super) producer: Option<ProducerId>,
     pub(super) place: Place,
+}
+
+impl Group {
+    /// Whether `offset` continues the suspended one of `old`, soon after the deletion, and `member` has not joined since.
+    /// A topic that 0.5.0 has created begins at the epoch of the deleted one, so the epoch alone is no proof.
+    pub(super) fn is_late(
+        &self,
+        context: &Context,
+        member: &str,
+        (old, partition): (TopicId, PartitionId),
+        offset: &CommittedOffset,
+    ) -> bool {
+        let deleted_at = context.image.trash.topic(old).and_then(|old| old.deleted_at);
+        let suspended = self.offsets.get(&suspended_name(old), partition).map(|stored| &stored.value);
+        deleted_at.is_none_or(|at| {
+            context.wall < at.plus_millis(STALE_POSITION_MS_MAX) && !self.has_joined_since(member, at)
+        }) && suspended
+            .is_some_and(|old| offset.leader_epoch >= old.leader_epoch && offset.offset >= old.offset)
+    }
 }
 
 impl GroupOffsets {

@@ -170,53 +170,37 @@ fn group_in_second_topic() -> TestShard {
     test
 }
 
-/// The offset and the leader epoch that a consumer of `t` starts with.
-fn fetch_position(test: &TestShard) -> (i64, i32) {
-    let response = test.shard.fetch_offsets(&test.image, &fetch_request(None), true);
-    let partition = &response.topics[0].partitions[0];
-    (partition.committed_offset, partition.committed_leader_epoch)
-}
-
-/// `commit-follows-the-name`
 #[test]
-fn a_commit_counts_for_the_recreated_topic_whatever_its_leader_epoch() {
-    for (is_member, is_transactional) in [(true, false), (true, true), (false, false), (false, true)] {
-        for (leader_epoch, stored_epoch) in [(0, -1), (1, 1), (-1, -1)] {
-            let mut test = group_in_second_topic();
-            let member_epoch = is_member.then(|| beat(&mut test, "t", 0).member_epoch);
-            test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
-            let plain = position(member_epoch, 120, leader_epoch);
-            if is_transactional {
-                let mut request = transactional_request(PRODUCER, "t", &[(0, 120)]);
-                request.member_id = plain.member_id;
-                request.generation_id_or_member_epoch = plain.generation_id_or_member_epoch;
-                request.topics[0].topic_id = TopicId::ZERO.into();
-                request.topics[0].partitions[0].committed_leader_epoch = leader_epoch;
-                test.call(GroupRequest::CommitTransactionalOffsets(caller(3), request));
-                test.end_transaction(PRODUCER, true);
-            } else {
-                assert_eq!(test.send_commit(9, plain), [ErrorCode::None]);
-            }
-            assert_eq!(test.all_offsets(), [("t".to_owned(), 0, 120)]);
-            assert_eq!(fetch_position(&test), (120, stored_epoch));
-            test.change_trash(|step| step.delete(id(3)).undelete(id(2), "t"));
-            assert_eq!(fetch_position(&test), (100, 0));
+fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch() {
+    for (is_member, delay_ms, leader_epoch, restored) in [
+        (true, 0, 0, 120),
+        (true, 0, 1, 100),
+        (true, 0, -1, 100),
+        (false, 0, 0, 100),
+        (true, 1, 0, 100),
+        (true, 300_000, 0, 100),
+    ] {
+        let mut test = group_in_second_topic();
+        test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
+        test.advance(delay_ms);
+        let epoch = is_member.then(|| beat(&mut test, "t", 0).member_epoch);
+        for offset in [100, 120] {
+            assert_eq!(test.send_commit(9, position(epoch, offset, leader_epoch)), [ErrorCode::None]);
         }
+        assert_eq!(test.all_offsets(), Vec::from_iter((restored == 100).then(|| ("t".to_owned(), 0, 120))));
+        test.change_trash(|step| step.delete(id(3)).undelete(id(2), "t"));
+        assert_eq!(test.all_offsets(), [("t".to_owned(), 0, restored)]);
     }
 }
 
 #[test]
-fn no_commit_keeps_a_leader_epoch_from_before_its_topic() {
+fn an_offset_that_is_restored_into_a_recreated_topic_loses_its_old_epoch() {
     let mut test = group_in_second_topic();
     test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
-    test.change_trash(|step| step.delete(id(3)).create(id(4), "t"));
-    for (offset, leader_epoch, stored_epoch) in [(60, 2, 2), (61, 1, -1), (62, 0, -1)] {
-        assert_eq!(commit_position(&mut test, offset, leader_epoch), ErrorCode::None);
-        assert_eq!(fetch_position(&test), (offset, stored_epoch));
-    }
-    test.change_trash(|step| step.purge(id(2)).purge(id(3)));
-    assert_eq!(commit_position(&mut test, 63, 0), ErrorCode::None);
-    assert_eq!(fetch_position(&test), (63, -1));
+    assert_eq!(commit_position(&mut test, 60, 0), ErrorCode::None);
+    let offsets = &test.shard.group(GROUP).unwrap().offsets;
+    let stored = &offsets.get(&"t".parse().unwrap(), klamm_types::PartitionId(0)).unwrap().value;
+    assert_eq!((stored.offset.0, stored.leader_epoch), (60, None));
 }
 
 #[test]
