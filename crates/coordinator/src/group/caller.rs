@@ -18,6 +18,8 @@ pub struct Caller {
     pub keeps_positions: bool,
     /// Whether the client may commit a position from before it was fenced, until it has fetched its offsets.
     pub rejoins_in_background: bool,
+    /// Whether the client may commit leader epoch 0 for a record of any epoch.
+    pub commits_epoch_zero: bool,
 }
 
 type TopicPredicate = dyn Fn(&str) -> bool + Send + Sync;

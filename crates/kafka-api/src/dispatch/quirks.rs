@@ -9,6 +9,8 @@ pub(crate) enum Quirk {
     RejoinsWithOldMetadata,
     KeepsPositionsWhenFenced,
     RejoinsInBackground,
+    CommitsEpochZero,
+    CommitsEpochZeroInTransactions,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,7 +27,7 @@ enum Library {
 
 impl Quirk {
     const fn libraries(self) -> &'static [Library] {
-        use Library::{FranzGo, Java, KafkaPython, Librdkafka, Unnamed};
+        use Library::{FranzGo, Java, KafkaPython, Librdkafka, Other, Unnamed};
         match self {
             // After MESSAGE_TOO_LARGE they resend the same sequences in smaller batches, so later batches wait for
             // those. librdkafka gives the batch up, and must learn of the gap at once.
@@ -45,6 +47,12 @@ impl Quirk {
             // With the consumer protocol it rejoins while the application still processes a batch, and then commits
             // that batch. Its next `poll` fetches the offsets, with the member id.
             Self::RejoinsInBackground => &[Java],
+            // They may commit leader epoch 0, Go's zero value, for a record of any epoch. The consumers of the other
+            // libraries take the epoch from the record.
+            Self::CommitsEpochZero => &[Unnamed, Other],
+            // sarama always does so in a transaction, where librdkafka and kafka-python send what the application
+            // passes. Kafka Streams and franz-go's sessions send the epoch of the record.
+            Self::CommitsEpochZeroInTransactions => &[Librdkafka, KafkaPython, Unnamed, Other],
         }
     }
 
@@ -66,6 +74,17 @@ impl Quirk {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn epoch_zero_is_believed_only_where_the_library_takes_it_from_a_record() {
+        let doubts = |name| {
+            [Quirk::CommitsEpochZero, Quirk::CommitsEpochZeroInTransactions]
+                .map(|quirk| quirk.applies_to(name))
+        };
+        assert_eq!([doubts(Some("sarama")), doubts(None)], [[true; 2]; 2]);
+        assert_eq!(doubts(Some("librdkafka")), [false, true]);
+        assert_eq!(doubts(Some("apache-kafka-java")), [false; 2]);
+    }
 
     #[test]
     fn all_bindings_count_as_librdkafka() {

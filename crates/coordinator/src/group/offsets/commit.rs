@@ -169,6 +169,12 @@ impl OffsetStep<'_, '_> {
             let mut value = self.committed_offset(partition)?;
             let partition = PartitionId(partition.partition);
             let context = self.step.context;
+            if caller.commits_epoch_zero
+                && let Some(current) = context.image.topics.partition(value.topic_id, partition)
+            {
+                // It does not show which topic was read, and the next consumer would detect a truncation (KIP-320).
+                value.leader_epoch.take_if(|epoch| epoch.0 == 0 && *epoch < current.leader_epoch);
+            }
             let known = self.shard.group(group);
             if known.is_none_or(|group| group.offsets.get(&topic, partition).is_none())
                 && let Some(old) = deleted_origin(&context.image, partition, &value)

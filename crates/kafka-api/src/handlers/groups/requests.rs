@@ -22,6 +22,7 @@ pub(crate) fn caller(context: &RequestContext) -> Caller {
         client_host: format!("/{}", context.peer.ip().to_canonical()),
         keeps_positions: context.software.has(Quirk::KeepsPositionsWhenFenced),
         rejoins_in_background: context.software.has(Quirk::RejoinsInBackground),
+        commits_epoch_zero: context.software.has(Quirk::CommitsEpochZero),
         visible_topics: context.access.clone().map_or_else(VisibleTopics::default, |access| {
             VisibleTopics::only(move |topic| access.sees_topic(topic))
         }),

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_broker_coordinators::{Enrolment, EnrolmentKind};
-use klamm_coordinator::group::GroupRequest;
+use klamm_coordinator::group::{Caller, GroupRequest};
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use klamm_protocol::messages::txn_offset_commit_response::{
@@ -18,6 +18,7 @@ use klamm_types::{PartitionId, TopicId, TopicName};
 
 use super::add_offsets_to_txn::offsets_partition;
 use crate::dispatch::context::RequestContext;
+use crate::dispatch::quirks::Quirk;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::groups::requests::{Asked, caller, is_fenced, picked};
 use crate::handlers::transactions::requests::{TransactionDependencies, producer};
@@ -164,7 +165,9 @@ async fn commit(
         code => return Err(code),
     }
     let group = request.group_id.clone();
-    let commit = GroupRequest::CommitTransactionalOffsets(caller(context), request);
+    let commits_epoch_zero = context.software.has(Quirk::CommitsEpochZeroInTransactions);
+    let caller = Caller { commits_epoch_zero, ..caller(context) };
+    let commit = GroupRequest::CommitTransactionalOffsets(caller, request);
     let queue = || Asked::new(&dependencies.groups, &group, commit);
     let asked = match guard {
         // If a marker has arrived meanwhile, the client must retry: it may have been a late copy of an

@@ -194,6 +194,32 @@ fn a_members_late_commit_counts_for_the_deleted_topic_if_it_has_its_leader_epoch
 }
 
 #[test]
+fn epoch_zero_says_nothing_if_the_client_always_commits_it() {
+    for is_transactional in [false, true] {
+        let mut test = group_in_second_topic();
+        let member_epoch = beat(&mut test, "t", 0).member_epoch;
+        test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
+        let caller = Caller { commits_epoch_zero: true, ..caller(if is_transactional { 3 } else { 9 }) };
+        if is_transactional {
+            let mut request = transactional_request(PRODUCER, "t", &[(0, 120)]);
+            request.member_id = "m".into();
+            request.generation_id_or_member_epoch = member_epoch;
+            request.topics[0].topic_id = TopicId::ZERO.into();
+            request.topics[0].partitions[0].committed_leader_epoch = 0;
+            test.call(GroupRequest::CommitTransactionalOffsets(caller, request));
+            test.end_transaction(PRODUCER, true);
+        } else {
+            test.call(GroupRequest::CommitOffsets(caller, position(Some(member_epoch), 120, 0)));
+        }
+        let response = test.shard.fetch_offsets(&test.image, &fetch_request(None), true);
+        let fetched = &response.topics[0].partitions[0];
+        assert_eq!((fetched.committed_offset, fetched.committed_leader_epoch), (120, -1));
+        test.change_trash(|step| step.delete(id(3)).undelete(id(2), "t"));
+        assert_eq!(test.all_offsets(), [("t".to_owned(), 0, 100)]);
+    }
+}
+
+#[test]
 fn an_offset_that_is_restored_into_a_recreated_topic_loses_its_old_epoch() {
     let mut test = group_in_second_topic();
     test.change_trash(|step| step.delete(id(2)).create(id(3), "t"));
