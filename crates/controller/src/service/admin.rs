@@ -6,7 +6,7 @@ use std::time::Duration;
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::LinkPeer;
 use klamm_rpc::stubs::controller::v1::admin_server::Admin;
-use klamm_types::ErrorCode;
+use klamm_types::{BrokerId, ErrorCode};
 use pb::submit_request::Change;
 use pb::submit_response::Outcome;
 use tokio::time::Instant;
@@ -38,8 +38,10 @@ impl AdminService {
     fn awaits_brokers(&self) -> bool {
         let ServiceDependencies { raft, status, committed, .. } = &*self.dependencies;
         let is_active = status.borrow().is_active;
-        let voters = raft.metrics().borrow_watched().membership_config.membership().voter_ids().count();
-        is_active && self.first_topics.must_wait(&committed.borrow(), voters, Instant::now())
+        let members = Arc::clone(&raft.metrics().borrow_watched().membership_config);
+        let voters = members.membership().voter_ids().filter_map(|id| id.try_into().ok()).map(BrokerId);
+        let voters: Vec<_> = voters.collect();
+        is_active && self.first_topics.must_wait(&committed.borrow(), &voters, Instant::now())
     }
 }
 
