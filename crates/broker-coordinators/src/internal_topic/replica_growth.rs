@@ -17,7 +17,7 @@ use klamm_pb::controller::v1::{
     config_operation,
 };
 use klamm_pb::metadata::v1::{BrokerIds, ResourceType};
-use klamm_types::{BrokerId, PartitionId};
+use klamm_types::{BrokerId, Offset, PartitionId};
 
 use super::{InternalTopicConfig, MIN_INSYNC_REPLICAS};
 
@@ -36,55 +36,62 @@ pub(crate) async fn keep_replicated(
 ) {
     let mut applied_offset = metadata.applied_offset();
     loop {
-        applied_offset = metadata.applied_past(applied_offset).await;
-        tokio::time::sleep(SETTLE_TIME).await;
-        let image = metadata.image();
-        if let Some(topic) = image.topics.topic_by_name(&config.name).filter(|topic| is_led_by(topic, node)) {
-            grow(&controller, topic, &image, config.replication_factor, config.min_insync_replicas).await;
+        let image = settled_image(&metadata, &mut applied_offset).await;
+        let Some(topic) = image.topics.topic_by_name(&config.name).filter(|topic| is_led_by(topic, node))
+        else {
+            continue;
+        };
+        let grown = grown_partitions(topic, &image, config.replication_factor);
+        if !grown.is_empty() {
+            add_replicas(&controller, topic, grown).await;
+        } else if let Some(minimum) = raised_minimum(topic, &image, config.min_insync_replicas) {
+            set_minimum(&controller, topic, minimum).await;
         }
     }
 }
 
 /// The same for the topics of schema registries, without which no record that has a schema can be decoded.
+///
+/// Their minimum is raised only along with their replicas, so that an operator can lower it later. They are small, so
+/// writes soon go on.
 pub(crate) async fn keep_schemas_replicated(
     node: BrokerId,
     controller: ControllerClient,
     metadata: Arc<MetadataCache>,
 ) {
+    let factor = i32::try_from(SAFE_REPLICATION_FACTOR).unwrap_or(i32::MAX);
     let mut applied_offset = metadata.applied_offset();
     loop {
-        applied_offset = metadata.applied_past(applied_offset).await;
-        tokio::time::sleep(SETTLE_TIME).await;
-        let image = metadata.image();
+        let image = settled_image(&metadata, &mut applied_offset).await;
         let topics: Vec<_> = image.schema_topics().filter(|topic| is_led_by(topic, node)).collect();
         for topic in topics {
-            let replicas = topic.partitions().map(|(_, partition)| partition.replication_factor()).min();
-            let minimum = MinIsr::Unset.for_factor(replicas.unwrap_or(1));
-            let factor = i32::try_from(SAFE_REPLICATION_FACTOR).unwrap_or(i32::MAX);
-            grow(&controller, topic, &image, factor, i32::try_from(minimum).ok()).await;
+            let grown = grown_partitions(topic, &image, factor);
+            let Some(replicas) = grown.iter().map(|(_, replicas)| replicas.len()).min() else { continue };
+            let minimum = MinIsr::Unset.for_factor(replicas);
+            let is_lower = own_minimum(topic, &image).is_some_and(|own| own < minimum);
+            if !is_lower || set_minimum(&controller, topic, minimum).await {
+                add_replicas(&controller, topic, grown).await;
+            }
         }
     }
+}
+
+/// The metadata a while after its next change.
+async fn settled_image(metadata: &MetadataCache, applied_offset: &mut Offset) -> Arc<MetadataImage> {
+    *applied_offset = metadata.applied_past(*applied_offset).await;
+    tokio::time::sleep(SETTLE_TIME).await;
+    metadata.image()
 }
 
 fn is_led_by(topic: &TopicImage, node: BrokerId) -> bool {
     topic.partition(PartitionId(0)).and_then(|first| first.leader) == Some(node)
 }
 
-/// Adds the missing replicas, or else raises `min.insync.replicas` to `minimum`.
-async fn grow(
+async fn add_replicas(
     controller: &ControllerClient,
     topic: &TopicImage,
-    image: &MetadataImage,
-    replication_factor: i32,
-    minimum: Option<i32>,
+    grown: Vec<(PartitionId, Vec<BrokerId>)>,
 ) {
-    let grown = grown_partitions(topic, image, replication_factor);
-    if grown.is_empty() {
-        if let Some(minimum) = raised_minimum(topic, image, minimum) {
-            set_minimum(controller, topic, minimum).await;
-        }
-        return;
-    }
     tracing::info!(topic = %topic.name, partitions = grown.len(), "adding replicas, as the cluster has grown");
     let partitions = grown.into_iter().map(|(partition, replicas)| Reassignment {
         partition: Some(PartitionReference { topic: topic.name.to_string(), partition_id: partition.0 }),
@@ -100,8 +107,7 @@ async fn grow(
 /// The `min.insync.replicas` that the topic should have, if it has a lower one and all its replicas are in
 /// sync. Raised earlier, it would stop all writes until the new replicas have caught up.
 fn raised_minimum(topic: &TopicImage, image: &MetadataImage, wanted: Option<i32>) -> Option<usize> {
-    let current = image.configs.value(&ConfigResource::Topic(topic.name.clone()), MIN_INSYNC_REPLICAS)?;
-    let current: usize = current.trim().parse().ok()?;
+    let current = own_minimum(topic, image)?;
     let mut minimum = usize::try_from(wanted?).ok()?;
     for (_, partition) in topic.partitions() {
         if partition.isr.len() < partition.replicas.len() {
@@ -112,8 +118,13 @@ fn raised_minimum(topic: &TopicImage, image: &MetadataImage, wanted: Option<i32>
     (minimum > current).then_some(minimum)
 }
 
-async fn set_minimum(controller: &ControllerClient, topic: &TopicImage, minimum: usize) {
-    tracing::info!(topic = %topic.name, minimum, "raising min.insync.replicas to the configured value");
+fn own_minimum(topic: &TopicImage, image: &MetadataImage) -> Option<usize> {
+    image.configs.value(&ConfigResource::Topic(topic.name.clone()), MIN_INSYNC_REPLICAS)?.trim().parse().ok()
+}
+
+/// Returns whether the controller has answered.
+async fn set_minimum(controller: &ControllerClient, topic: &TopicImage, minimum: usize) -> bool {
+    tracing::info!(topic = %topic.name, minimum, "raising min.insync.replicas, as the cluster has grown");
     let operation = ConfigOperation {
         kind: config_operation::Kind::Set.into(),
         key: MIN_INSYNC_REPLICAS.to_owned(),
@@ -126,9 +137,11 @@ async fn set_minimum(controller: &ControllerClient, topic: &TopicImage, minimum:
         replace_all: false,
     };
     let change = AlterConfigs { resources: vec![resource], validate_only: false };
-    if let Err(error) = controller.submit(Change::AlterConfigs(change), CHANGE_TIMEOUT).await {
+    let result = controller.submit(Change::AlterConfigs(change), CHANGE_TIMEOUT).await;
+    if let Err(error) = &result {
         tracing::warn!(topic = %topic.name, %error, "cannot raise min.insync.replicas");
     }
+    result.is_ok()
 }
 
 /// The partitions with too few replicas, each with its current replicas and the new ones. New replicas are
@@ -182,7 +195,7 @@ mod tests {
         BrokerRegistration, DirectoryId, IncarnationId, MetadataDelta, MetadataProvenance, MetadataRecord,
         PartitionRegistration,
     };
-    use klamm_types::{BrokerEpoch, Offset, TopicId, TopicName};
+    use klamm_types::{BrokerEpoch, TopicId, TopicName};
 
     use super::*;
 
