@@ -31,6 +31,8 @@ pub(crate) enum TargetSchema {
 pub enum SchemaProblem {
     #[error("this cluster's registry does not have that schema")]
     Missing,
+    #[error("this cluster has no registry in which to look it up")]
+    NoRegistry,
     #[error("schema {0} of this cluster's registry does not decode it as the line shows it")]
     Different(u32),
     #[error("it cannot be looked up: {0}")]
@@ -55,7 +57,12 @@ impl SourceSchema {
         registry: Option<&RegistryClient>,
     ) -> Result<TargetSchema, SchemaProblem> {
         let Some(registry) = registry else {
-            return Ok(TargetSchema::Unchecked("the cluster has no registry; --schema-registry names one"));
+            return match self.guid {
+                Some(_) => Err(SchemaProblem::NoRegistry),
+                None => {
+                    Ok(TargetSchema::Unchecked("the cluster has no registry; --schema-registry names one"))
+                }
+            };
         };
         let guid = match (registry.find_schema(self.id).await?, &self.guid) {
             (None, None) => return Ok(TargetSchema::Unchecked("the registry lacks it; import the schemas")),

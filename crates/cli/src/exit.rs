@@ -327,7 +327,7 @@ impl Failure {
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
             Self::Line { error: LineError::Schema { .. }, .. } => {
                 "register the same schema here, encode the JSON anew with --schema or --key-schema, or name the \
-                 registry of the topic's readers with --schema-registry"
+                 registry of the topic's readers with --schema-registry; `topic consume --raw` copies ids unchecked"
             }
             Self::Line { .. } => "correct the line, or describe it with --format, --fields and --separator",
             Self::Produce { error, .. } => hints::for_produce(error),

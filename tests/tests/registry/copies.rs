@@ -62,8 +62,18 @@ async fn a_copy_in_another_cluster_has_the_same_schema_or_is_refused() {
     staging.klamm_with(SEND, raw.to_string()).await.assert(0, &["1 record"]);
     assert_eq!(last_line(&staging, " --raw").await["value"], raw["value"]);
 
+    a_cluster_without_a_registry_needs_the_address_of_one(&line, &source).await;
     a_reference_may_mean_another_schema(&prod, &staging).await;
     an_id_of_another_context_is_kept(&prod, &source).await;
+}
+
+async fn a_cluster_without_a_registry_needs_the_address_of_one(line: &Value, source: &Cluster) {
+    let plain = Cluster::start(&one_node()).await.unwrap();
+    let terminal = Terminal::new(&plain.endpoint(1));
+    terminal.klamm("topic create orders --partitions 1").await.text();
+    terminal.klamm_with(SEND, line.to_string()).await.assert(1, &["0 records", "has no registry"]);
+    let named = format!("{SEND} --schema-registry {}", registry_url(source, 1));
+    terminal.klamm_with(&named, line.to_string()).await.assert(0, &["1 record"]);
 }
 
 async fn a_reference_may_mean_another_schema(prod: &Terminal, staging: &Terminal) {
