@@ -29,8 +29,9 @@ pub(super) fn differing_defaults(image: &MetadataImage, broker: BrokerId, file: 
     let is_line_ignored = image.features.is_finalized_for_0_5() && !not_applied.without_built_in().is_empty();
     let fails_health =
         is_line_ignored || keeps_for_removed_broker(image, applied.only_those_of(not_applied), &of_brokers);
-    // The command of an alarm must delete nothing, and must not override a longer retention that a broker sets.
-    let safe = not_applied.at_least(applied).or(applied);
+    // The command of an alarm must delete nothing, and must not override a safer value that a broker has.
+    let replication = differing.without(differing.of_retention());
+    let safe = not_applied.or(replication).at_least(applied).or(applied);
     let chosen = of_brokers.iter().map(|values| values.without_built_in());
     let safe = chosen.fold(safe, |safe, values| values.of_retention().at_least(safe).or(safe));
     let dynamic = image.dynamic_defaults(&ConfigResource::Broker(broker));
