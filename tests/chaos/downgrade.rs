@@ -132,7 +132,8 @@ async fn until_level(cluster: &Cluster, feature: &str, level: i16) {
 async fn a_refused_node_harms_nothing_in_a_rolling_upgrade() {
     const SAFE_DOWNGRADE: i8 = 2;
     const FEATURE: &str = "klamm.acl.version";
-    let (old, new) = (old_program(), binary().unwrap());
+    let old = old_program();
+    let new = binary().unwrap();
     let not_finalized = ["first run `klamm cluster upgrade`"];
     for nodes in [1, 3] {
         let spec = ClusterSpec { nodes, ..ClusterSpec::default() }.combined();

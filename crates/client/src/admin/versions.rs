@@ -103,7 +103,8 @@ async fn without_versions(
 ) -> Result<Vec<NodeVersion>, ClientError> {
     let mut nodes = BTreeMap::new();
     for broker in brokers {
-        let (node_id, is_active) = (broker.id.0, !broker.is_fenced);
+        let node_id = broker.id.0;
+        let is_active = !broker.is_fenced;
         nodes.insert(node_id, NodeVersion { node_id, is_broker: true, is_active, ..NodeVersion::default() });
     }
     let quorum = QuorumDescription::survey(admin).await?;

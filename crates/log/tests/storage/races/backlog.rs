@@ -70,7 +70,8 @@ fn a_waiting_flush_gets_the_step_after_a_checkpoints() {
     let (log, _) = disk.open();
     burst(&log);
     let (sender, syncs) = mpsc::channel();
-    let (hooks, waiting) = (disk.hooks.clone(), Arc::clone(&log));
+    let hooks = disk.hooks.clone();
+    let waiting = Arc::clone(&log);
     let intruder = disk.hooks.meanwhile(Moment::Sync, ".log", move || {
         hooks.within(Moment::Sync, ".log", move || sender.send(thread::current().id()).unwrap());
         waiting.flush_step().unwrap();
