@@ -6,7 +6,7 @@ use super::Finding;
 use super::tracked::TrackedFile;
 
 /// The required entries at the top level.
-const ALLOWED: [&str; 20] = [
+const ALLOWED: [&str; 21] = [
     ".cargo",
     ".ci",
     ".config",
@@ -14,6 +14,7 @@ const ALLOWED: [&str; 20] = [
     ".github",
     ".gitignore",
     ".python-version",
+    "CHANGELOG.md",
     "Cargo.lock",
     "Cargo.toml",
     "LICENSE",
