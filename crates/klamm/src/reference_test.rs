@@ -13,7 +13,6 @@ const PAGE: &str = "docs/reference/command-line.md";
 const MARKER: &str = "<!-- The rest is generated from the program's help texts; a test compares. -->\n";
 /// A command with only the options that most commands have.
 const PLAINEST: [&str; 2] = ["cluster", "brokers"];
-const TABLE_HEAD: &str = "| argument | meaning |\n| --- | --- |\n";
 
 #[test]
 fn the_reference_of_the_command_line_is_up_to_date() {
@@ -27,42 +26,62 @@ fn the_reference_of_the_command_line_is_up_to_date() {
     }
 }
 
+/// The common options with their help, and a line for each command. `--help` explains all other options.
 fn reference() -> String {
     let mut program = Args::command().disable_help_subcommand(true);
     program.build();
     let plainest = PLAINEST.iter().fold(&program, |command, name| command.find_subcommand(name).unwrap());
-    let common = rows(plainest);
-    let mut text = format!("\n## Common options\n\n{TABLE_HEAD}{}", common.concat());
+    let mut text = "\n## Common options\n\n| option | meaning |\n| --- | --- |\n".to_owned();
+    text.extend(shown_arguments(plainest).map(row));
+    let common = option_names(plainest);
     for command in program.get_subcommands() {
-        describe(&mut text, &["klamm"], command, &common);
+        write!(text, "\n## klamm {}\n\n", command.get_name()).unwrap();
+        describe(&mut text, "klamm", command, &common);
     }
     text
 }
 
-fn describe(text: &mut String, parents: &[&str], command: &Command, common: &[String]) {
-    let path = [parents, &[command.get_name()]].concat();
-    let about = one_line(command.get_long_about().or(command.get_about()));
-    write!(text, "\n{} {}\n\n{about}.", "#".repeat(path.len()), path.join(" ")).unwrap();
-    let mut own = rows(command);
-    if common.iter().all(|row| own.contains(row)) {
-        own.retain(|row| !common.contains(row));
-        text.push_str(" Takes the [common options](#common-options).");
+fn describe(text: &mut String, parent: &str, command: &Command, common: &[String]) {
+    let path = format!("{parent} {}", command.get_name());
+    if command.has_subcommands() {
+        for subcommand in command.get_subcommands() {
+            describe(text, &path, subcommand, common);
+        }
+        return;
+    }
+    write!(text, "- `{path}").unwrap();
+    for positional in shown_arguments(command).filter(|arg| arg.is_positional()) {
+        write!(text, " {positional}").unwrap();
+    }
+    write!(text, "`: {}.", one_line(command.get_long_about().or(command.get_about()))).unwrap();
+    let mut options = option_names(command);
+    if common.iter().all(|name| options.contains(name)) {
+        options.retain(|name| !common.contains(name));
+        options.insert(0, "[common](#common-options)".to_owned());
+    }
+    if !options.is_empty() {
+        write!(text, " Options: {}.", options.join(", ")).unwrap();
     }
     text.push('\n');
-    if !own.is_empty() {
-        write!(text, "\n{TABLE_HEAD}{}", own.concat()).unwrap();
-    }
-    for subcommand in command.get_subcommands() {
-        describe(text, &path, subcommand, common);
-    }
 }
 
-fn rows(command: &Command) -> Vec<String> {
-    command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_id() != "help").map(row).collect()
+fn shown_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_id() != "help")
+}
+
+fn option_names(command: &Command) -> Vec<String> {
+    let mut names = Vec::new();
+    for arg in shown_arguments(command).filter(|arg| !arg.is_positional()) {
+        let long = arg.get_long().expect("every option has a long name");
+        match arg.get_short() {
+            Some(letter) => names.push(format!("`--{long}` (`-{letter}`)")),
+            None => names.push(format!("`--{long}`")),
+        }
+    }
+    names
 }
 
 fn row(arg: &Arg) -> String {
-    let short = arg.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
     let mut meaning = format!("{}.", one_line(arg.get_long_help().or(arg.get_help())));
     if arg.get_action().takes_values() {
         let values = arg.get_possible_values();
@@ -76,7 +95,7 @@ fn row(arg: &Arg) -> String {
             write!(meaning, " Default `{}`.", defaults.join(",").escape_debug()).unwrap();
         }
     }
-    format!("| `{}` | {} |\n", format!("{short}{arg}").replace('|', "\\|"), meaning.replace('|', "\\|"))
+    format!("| `{arg}` | {meaning} |\n")
 }
 
 /// A help text without line breaks and without its final stop.
