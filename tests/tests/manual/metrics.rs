@@ -113,10 +113,18 @@ fn collect(text: &str, metrics: &mut BTreeMap<String, Metric>) {
 }
 
 fn table(metrics: &BTreeMap<String, Metric>) -> String {
-    let mut table = "| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
+    let mut table = "| metric and labels | meaning |\n| --- | --- |\n".to_owned();
     for (name, Metric { kind, help, labels }) in metrics {
-        let labels = labels.as_deref().unwrap_or_default().join(", ");
-        writeln!(table, "| `{name}` | {kind} | {labels} | {help} |").unwrap();
+        write!(table, "| `{name}`").unwrap();
+        let implied_kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        if kind != implied_kind {
+            write!(table, " ({kind})").unwrap();
+        }
+        let labels = labels.as_deref().unwrap_or_default();
+        if !labels.is_empty() {
+            write!(table, " by {}", labels.join(", ")).unwrap();
+        }
+        writeln!(table, " | {help} |").unwrap();
     }
     table
 }

@@ -24,11 +24,7 @@ pub(super) fn write_throttling(
                 throttling.time.as_secs_f64(),
             )
         });
-    samples.counters(
-        "quota_throttle_seconds",
-        "Time for which a quota has delayed a client, for up to 1000 clients",
-        rows,
-    )?;
+    samples.counters("quota_throttle_seconds", "Time for which a quota has delayed a client", rows)?;
     Ok(clients.len().saturating_sub(CLIENTS_MAX))
 }
 

@@ -136,15 +136,15 @@ fn write_partitions(lags: &Lags, samples: &mut Samples<'_, '_>) -> fmt::Result {
             )
         })
     };
-    let help = "Records that a group has not committed yet, for the 1000 partitions of groups with the most";
+    let help = "Records that a group has not committed yet";
     samples.gauges("group_lag", help, rows().map(|(labels, _, lag)| (labels, lag.records)))?;
-    let help = "Age of the next batch that a group has not committed, for the same partitions";
+    let help = "Age of the next batch that a group has not committed";
     samples.gauges(
         "group_lag_milliseconds",
         help,
         rows().filter_map(|(labels, _, lag)| Some((labels, lag.millis?))),
     )?;
-    let help = "The committed offset of a group, for the same partitions";
+    let help = "The committed offset of a group";
     samples.gauges("group_committed_offset", help, rows().map(|(labels, committed, _)| (labels, committed)))
 }
 

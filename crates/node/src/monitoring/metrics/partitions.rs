@@ -127,41 +127,29 @@ fn write_led(broker: &Broker, led: &[PartitionHandle], samples: &mut Samples<'_,
     };
     let records: fn(&PartitionHandle) -> u64 = |replica| replica.log().log_end_offset().0.unsigned_abs();
     for (name, help, value) in [
-        (
-            "broker_partition_records",
-            "Offsets given to records so far, for up to 1000 partitions led here",
-            records,
-        ),
-        (
-            "broker_partition_bytes_in",
-            "Bytes that clients wrote, for up to 1000 partitions led here",
-            |replica| replica.traffic().bytes_in.get(),
-        ),
-        (
-            "broker_partition_bytes_out",
-            "Bytes that clients read, for up to 1000 partitions led here",
-            |replica| replica.traffic().bytes_out.get(),
-        ),
+        ("broker_partition_records", "Offsets given to records so far", records),
+        ("broker_partition_bytes_in", "Bytes that clients wrote to a partition", |replica| {
+            replica.traffic().bytes_in.get()
+        }),
+        ("broker_partition_bytes_out", "Bytes that clients read from a partition", |replica| {
+            replica.traffic().bytes_out.get()
+        }),
     ] {
         samples.counters(name, help, rows().map(|(labels, replica)| (labels, value(replica))))?;
     }
     let size: fn(&PartitionHandle) -> u64 = |replica| replica.log().size_bytes();
     for (name, help, value) in [
-        ("broker_partition_size_bytes", "Bytes of one replica, for up to 1000 partitions led here", size),
-        ("broker_partition_start_offset", "The log start offset, for the same partitions", |replica| {
+        ("broker_partition_size_bytes", "Bytes of one replica", size),
+        ("broker_partition_start_offset", "The log start offset", |replica| {
             replica.bounds().log_start_offset.0.unsigned_abs()
         }),
-        ("broker_partition_replicas", "Replicas, for the same partitions", |replica| {
-            replica.role().replicas as u64
-        }),
-        ("broker_partition_in_sync_replicas", "The size of the ISR, for the same partitions", |replica| {
+        ("broker_partition_replicas", "Replicas of a partition", |replica| replica.role().replicas as u64),
+        ("broker_partition_in_sync_replicas", "The size of the ISR", |replica| {
             replica.role().in_sync_replicas.len() as u64
         }),
-        (
-            "broker_partition_min_in_sync_replicas",
-            "The effective min.insync.replicas, for the same partitions",
-            |replica| replica.role().min_in_sync_replicas as u64,
-        ),
+        ("broker_partition_min_in_sync_replicas", "The effective min.insync.replicas", |replica| {
+            replica.role().min_in_sync_replicas as u64
+        }),
     ] {
         samples.gauges(name, help, rows().map(|(labels, replica)| (labels, value(replica))))?;
     }
@@ -170,11 +158,7 @@ fn write_led(broker: &Broker, led: &[PartitionHandle], samples: &mut Samples<'_,
         let known = image.topics.partition(replica.topic_id(), replica.partition().partition)?;
         Some((labels, known.adding.len() as u64))
     });
-    samples.gauges(
-        "broker_partition_adding_replicas",
-        "Replicas that a reassignment is adding, for up to 1000 partitions led here",
-        adding,
-    )?;
+    samples.gauges("broker_partition_adding_replicas", "Replicas that a reassignment is adding", adding)?;
     let me = broker.replicas().node_id();
     let is_preferred = rows().filter_map(|(labels, replica)| {
         let known = image.topics.partition(replica.topic_id(), replica.partition().partition)?;
@@ -182,7 +166,7 @@ fn write_led(broker: &Broker, led: &[PartitionHandle], samples: &mut Samples<'_,
     });
     samples.gauges(
         "broker_partition_preferred_leader",
-        "1 if this broker is the preferred leader, for the same partitions",
+        "1 if this broker is the preferred leader",
         is_preferred,
     )
 }

@@ -51,7 +51,7 @@ pub(super) fn write_share_partitions(
     )?;
     // Records are counted by state: `acquired` by a member, `waiting` because their delivery is delayed, or
     // `archiving`, which means given up while their dead letter is not written yet.
-    let help = "Records that are acquired, not due yet, or without their dead letter, for up to 1000 share partitions";
+    let help = "Records that are acquired, not due yet, or without their dead letter";
     let mut family = samples.encoder.encode_descriptor("share_records", help, None, MetricType::Gauge)?;
     for SharePartitionView { group, partition, stats } in &overview.listed {
         for (state, count) in
@@ -67,8 +67,7 @@ pub(super) fn write_share_partitions(
                 .encode(family.encode_family(&labels)?)?;
         }
     }
-    let help =
-        "Records that a share partition has given up since it was loaded, for up to 1000 share partitions";
+    let help = "Records that a share partition has given up since it was loaded";
     let name = "share_partition_given_up_records";
     let mut family = samples.encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
     for SharePartitionView { group, partition, stats } in &overview.listed {
