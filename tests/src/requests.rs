@@ -3,7 +3,7 @@
 //!
 //! The record, `tests/requests.txt`, has a line for each client and API with the versions that the client used: `java
 //! Produce 13`. A test that runs a client calls [`Record::check`]: all requests in the client's record must occur in
-//! every run. `docs/reference/apis.md` is generated from it, so the page only lists tested requests. With
+//! every run. `docs/reference/apis.md` is checked against it, so it only lists tested requests. With
 //! `KLAMM_RECORD_REQUESTS=1`, a run writes the record instead. Requests that a client sends only sometimes must be
 //! removed from it.
 

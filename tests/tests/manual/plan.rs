@@ -43,7 +43,6 @@ const NOT_RUN: &[&str] = &[
     // They fetch the repository, compile, or start tests and benchmarks.
     "git clone ",
     "cargo ",
-    "KLAMM_RECORD_REQUESTS=1 cargo ",
     "cp target/release/klamm ",
     // Scripts of Apache Kafka's distribution. The test `exactly_once` runs Connect with Kafka's libraries.
     "bin/connect-",
