@@ -196,7 +196,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         steps: "config-broker-describe-all",
         kafka: &[],
         klamm: &[" klamm.*"],
-        why: "Klamm's own settings ([configuration](settings.md))",
+        why: "Klamm's own settings",
     },
     Difference {
         steps: "cluster-unregister-unknown",

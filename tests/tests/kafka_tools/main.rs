@@ -2,7 +2,7 @@
 //! those of the same commands against Apache Kafka 4.4.0.
 //!
 //! The output with Kafka is in `kafka-4.4.0.txt`, a recording that an ignored test compares with a live Kafka. Every
-//! difference must be in the table in `differences.rs`, from which a part of `docs/reference/differences.md` is generated.
+//! difference must be in the table in `differences.rs`, from which `differences.md` is generated.
 
 mod bench;
 mod compare;
@@ -109,16 +109,13 @@ fn names_of_nodes(cluster: &Cluster) -> BTreeMap<String, String> {
 
 #[test]
 fn the_page_lists_every_difference() {
-    let path = klamm_tests::tools::workspace().join("docs/reference/differences.md");
-    let page = fs::read_to_string(&path).unwrap();
-    let wanted = page::with_differences(&page);
-    if page != wanted {
+    let path = "tests/tests/kafka_tools/differences.md";
+    let found = fs::read_to_string(klamm_tests::tools::workspace().join(path)).unwrap();
+    let wanted = page::differences();
+    if found != wanted {
         let copy = std::env::temp_dir().join("klamm-differences.md");
         fs::write(&copy, wanted).unwrap();
-        panic!(
-            "docs/reference/differences.md differs from the table; what it should be is in {}",
-            copy.display()
-        );
+        panic!("the page is out of date; run: cp {} {path}", copy.display());
     }
 }
 
