@@ -51,7 +51,7 @@ tests:
         alertname: KlammGroupKeepsRebalancing
         exp_alerts:
           - exp_labels: {severity: warning, group: restless}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammgroupkeepsrebalancing", summary: "Group restless has kept rebalancing for 20 minutes"}
+            exp_annotations: {runbook: "docs/operate/findings.md#group-rebalancing", summary: "Group restless has kept rebalancing for 20 minutes"}
       - eval_time: 3m
         alertname: KlammGroupUnstable
         exp_alerts:
@@ -69,7 +69,7 @@ tests:
         alertname: KlammDiskFillsUp
         exp_alerts:
           - exp_labels: {severity: warning, instance: one, directory: /data}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammdiskfillsup", summary: "/data of one is almost full, or will be within a day"}
+            exp_annotations: {runbook: "docs/operate/findings.md#disk-full", summary: "/data of one is almost full, or will be within a day"}
   - name: a group that is slower than its producers, and one that catches up
     interval: 1m
     input_series:
@@ -147,18 +147,18 @@ tests:
         alertname: KlammQueueGivesUpRecords
         exp_alerts:
           - exp_labels: {severity: warning, instance: one}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammqueuegivesuprecords", summary: "Share groups on one have given up records that were rejected or delivered too often"}
+            exp_annotations: {runbook: "docs/operate/findings.md#klammqueuegivesuprecords", summary: "Share groups on one have given up records that were rejected or delivered too often"}
       - {eval_time: 15m, alertname: KlammQueueGivesUpRecords}
       - eval_time: 18m
         alertname: KlammQueueLocksExpire
         exp_alerts:
           - exp_labels: {severity: warning, instance: two}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammqueuelocksexpire", summary: "Members of share groups on two keep records for longer than their locks last"}
+            exp_annotations: {runbook: "docs/operate/findings.md#klammqueuelocksexpire", summary: "Members of share groups on two keep records for longer than their locks last"}
       - eval_time: 5m
         alertname: KlammQueueStateUnavailable
         exp_alerts:
           - exp_labels: {severity: critical, instance: two}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammqueuestateunavailable", summary: "two cannot load or store the state of share groups, so their members wait"}
+            exp_annotations: {runbook: "docs/operate/findings.md#klammqueuestateunavailable", summary: "two cannot load or store the state of share groups, so their members wait"}
   - name: a Streams group that waits for its topics
     interval: 1m
     input_series:
@@ -184,13 +184,13 @@ tests:
         alertname: KlammUploadsOverdue
         exp_alerts:
           - exp_labels: {severity: warning, instance: one}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammuploadsoverdue", summary: "Records on one are 960 seconds late for the object store"}
+            exp_annotations: {runbook: "docs/operate/findings.md#uploads-late", summary: "Records on one are 960 seconds late for the object store"}
       - {eval_time: 30m, alertname: KlammBackupOld}
       - eval_time: 31m
         alertname: KlammBackupOld
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammbackupold", summary: "The metadata has changed 1860 seconds ago, and has no backup since"}
+            exp_annotations: {runbook: "docs/operate/findings.md#backup-late", summary: "The metadata has changed 1860 seconds ago, and has no backup since"}
   - name: a mirror that fails, stalls and lags
     interval: 1m
     input_series:
@@ -205,19 +205,19 @@ tests:
         alertname: KlammMirrorFailed
         exp_alerts:
           - exp_labels: {severity: critical, topic: orders}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammmirrorfailed", summary: "3 partitions of the mirror orders cannot be copied"}
+            exp_annotations: {runbook: "docs/operate/findings.md#mirror-failed", summary: "3 partitions of the mirror orders cannot be copied"}
       - {eval_time: 3m, alertname: KlammMirrorStalled}
       - eval_time: 4m
         alertname: KlammMirrorStalled
         exp_alerts:
           - exp_labels: {severity: critical, topic: orders}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammmirrorstalled", summary: "No copier has reached the mirror orders for 240 seconds"}
+            exp_annotations: {runbook: "docs/operate/findings.md#mirror-stalled", summary: "No copier has reached the mirror orders for 240 seconds"}
       - {eval_time: 9m, alertname: KlammMirrorLagging}
       - eval_time: 10m
         alertname: KlammMirrorLagging
         exp_alerts:
           - exp_labels: {severity: warning, topic: orders}
-            exp_annotations: {runbook: "docs/operate/monitoring.md#klammmirrorlagging", summary: "The mirror orders is 90 seconds behind its source"}
+            exp_annotations: {runbook: "docs/operate/findings.md#mirror-lagging", summary: "The mirror orders is 90 seconds behind its source"}
   - name: Kafka's names show an unclean election that follows the death of the active controller
     interval: 15s
     input_series:

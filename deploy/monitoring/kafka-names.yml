@@ -1,5 +1,5 @@
 # Klamm's metrics under the names that the JMX exporter and Kafka Exporter give to Kafka's.
-# docs/reference/kafka-metrics.md says what differs, and what has no equivalent.
+# docs/operate/monitoring.md says what differs, and what has no equivalent.
 groups:
   - name: klamm-kafka-names
     rules:

@@ -116,36 +116,37 @@ alarm_codes! {
     ReplicaOffline = "replica-offline", AtRisk, Partition, [Replication],
         Some("klamm_broker_offline_replicas"), "operate/recovery";
     /// Writes or syncs in a log directory do not end, and its disk is not demoted.
-    DiskHung = "disk-hung", AtRisk, Disk, [Replication], Some("klamm_broker_disk_hung"), "operate/hung-disks";
+    DiskHung = "disk-hung", AtRisk, Disk, [Replication],
+        Some("klamm_broker_disk_hung"), "operate/disk-failures";
     /// The replicas of a hung or slow disk stay out of their in-sync sets.
     DiskDemoted = "disk-demoted", AtRisk, Disk, [Replication],
-        Some("klamm_broker_disk_demoted"), "operate/hung-disks";
+        Some("klamm_broker_disk_demoted"), "operate/disk-failures";
     /// Work on this node is waiting and does not advance.
-    NodeStuck = "node-stuck", AtRisk, Broker, [Replication], None, "reference/failures";
+    NodeStuck = "node-stuck", AtRisk, Broker, [Replication], None, "operate/findings";
     /// A follower on this broker has committed records that its leader lacks.
     LeaderLacksRecords = "leader-lacks-records", AtRisk, Partition, [Replication],
-        None, "operate/misplaced-directories";
+        None, "operate/disk-failures";
     /// An elected replica on this broker lacks tiered records, and cannot get them from the object store.
     LeaderAwaitsStore = "leader-awaits-store", AtRisk, Partition, [Replication],
         None, "operate/tiered-storage";
     /// A log on this broker has damaged offsets that await repair.
     LogDamaged = "log-damaged", AtRisk, Partition, [Replication],
-        Some("klamm_broker_damaged_ranges_total"), "operate/damaged-files";
+        Some("klamm_broker_damaged_ranges_total"), "operate/disk-failures";
     /// No replica can read some offsets of a log.
     NoSoundCopy = "no-sound-copy", Failing, Partition, [Deletion],
-        Some("klamm_broker_damaged_ranges_total"), "operate/damaged-files";
+        Some("klamm_broker_damaged_ranges_total"), "operate/disk-failures";
     /// The directory of a partition was gone at a start, and no other replica is known to have all its records.
     OnlyCopyMissing = "only-copy-missing", AtRisk, Broker, [Replication],
-        None, "operate/misplaced-directories";
+        None, "operate/disk-failures";
     /// Logs that belong to no replica were set aside, and are still in the log directories.
-    StrayLogs = "stray-logs", AtRisk, Broker, [], None, "operate/recovery";
+    StrayLogs = "stray-logs", AtRisk, Broker, [], None, "operate/findings";
     /// This broker cannot read the object store, and others can.
     BrokerLacksStore = "broker-lacks-store", AtRisk, Broker, [Replication, Tiering],
         None, "operate/tiered-storage";
     /// Calls to an active broker fail.
-    PeerUnreachable = "peer-unreachable", AtRisk, Link, [Replication], None, "operate/troubleshooting";
+    PeerUnreachable = "peer-unreachable", AtRisk, Link, [Replication], None, "operate/findings";
     /// No replication stream from a leader can be opened.
-    FetchFailing = "fetch-failing", AtRisk, Link, [Replication], None, "operate/troubleshooting";
+    FetchFailing = "fetch-failing", AtRisk, Link, [Replication], None, "operate/findings";
     /// The compaction of a log ends in a panic.
     CleanerPanicked = "cleaner-panicked", AtRisk, Partition, [Deletion],
         Some("klamm_broker_uncleanable_partitions"), "operate/findings";

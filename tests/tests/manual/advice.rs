@@ -12,13 +12,12 @@ use klamm_types::{AlarmCode, AlarmSeverity};
 
 use crate::manual::pages::Page;
 
-const PAGES: [&str; 6] = [
+const PAGES: [&str; 5] = [
     "deploy/monitoring/alerts.yml",
+    "docs/operate/disk-failures.md",
     "docs/operate/findings.md",
-    "docs/operate/misplaced-directories.md",
     "docs/operate/monitoring.md",
     "docs/operate/tiered-storage.md",
-    "docs/operate/troubleshooting.md",
 ];
 /// Files can be moved away instead of removed, and a setting can be corrected instead of reset.
 const FORBIDDEN: [&str; 14] = [

@@ -33,8 +33,10 @@ fn codes_in_sources() -> BTreeSet<String> {
 #[test]
 fn every_finding_has_a_section_and_a_scenario() {
     let page = Page::read("docs/operate/findings.md").text;
-    let sections: BTreeSet<_> =
+    let mut sections: BTreeSet<_> =
         page.lines().filter_map(|line| line.strip_prefix("### ")).map(str::to_owned).collect();
+    // An alert without a finding has a section of its own.
+    sections.retain(|section| !section.starts_with("Klamm"));
     let mut followed = BTreeSet::new();
     for path in
         fs::read_dir(workspace().join("tests/findings/scenarios")).unwrap().map(|entry| entry.unwrap().path())

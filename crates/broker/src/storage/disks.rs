@@ -5,7 +5,7 @@
 //! ```
 //! A write to a hung disk blocks its thread. With several log directories, writes therefore run on
 //! [`DiskThreads`]. With one they run on the threads that serve clients, which saves two thread switches for
-//! each; if these stand still, the broker has itself fenced. `docs/reference/failures.md` has the rules.
+//! each; if these stand still, the broker has itself fenced. `docs/operate/disk-failures.md` has the rules.
 
 mod calls;
 mod catch_up_window;

@@ -42,7 +42,7 @@ fn each_of_25_damaged_partitions_has_its_alarm_and_its_offsets() {
     // The alarms are sorted as texts, so this partition comes last.
     let why = printed("why t-9");
     assert!(why.starts_with("no-sound-copy: broker 1: the log of t-9 is corrupt"), "{why}");
-    assert!(why.contains("docs/operate/damaged-files.md") && !why.contains("more alarms"), "{why}");
+    assert!(why.contains("docs/operate/disk-failures.md") && !why.contains("more alarms"), "{why}");
     cluster.done(&words("partition accept-loss t-9 --offsets 0..1 --yes"));
     wait_for("the repair", || has_others(4));
     cluster.done(&words("why t-9"));

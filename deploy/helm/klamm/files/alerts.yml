@@ -23,7 +23,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions refuse producers with acks=all: too few replicas are in sync"
-          runbook: "docs/operate/monitoring.md#klammpartitionsreadonly"
+          runbook: "docs/operate/findings.md#klammpartitionsreadonly"
       - alert: KlammPartitionsUnderReplicated
         expr: sum by (cluster, namespace, klamm_cluster) (klamm_broker_under_replicated_partitions) > 0
         for: 5m
@@ -75,19 +75,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.directory }} of {{ $labels.instance }} is almost full, or will be within a day"
-          runbook: "docs/operate/monitoring.md#klammdiskfillsup"
+          runbook: "docs/operate/findings.md#disk-full"
       - alert: KlammUncleanElection
         expr: increase(klamm_controller_unclean_leader_elections_total[10m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "A replica leads that may lack acknowledged records"
-          runbook: "docs/operate/monitoring.md#klammuncleanelection"
+          runbook: "docs/operate/findings.md#klammuncleanelection"
       - alert: KlammAlarm
         expr: increase(klamm_broker_alarms_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has logged something that a person must look at"
-          runbook: "docs/operate/monitoring.md#klammalarm"
+          runbook: "docs/operate/findings.md#klammalarm"
       - alert: KlammLogDamageFound
         # Damage that is found at the start is counted before the first sample.
         expr: klamm_broker_damaged_ranges_total > 0 unless klamm_broker_damaged_ranges_total == klamm_broker_damaged_ranges_total offset 1h
@@ -110,14 +110,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses connections, as it has all that it may have"
-          runbook: "docs/operate/monitoring.md#klammconnectionsrefused"
+          runbook: "docs/operate/findings.md#klammconnectionsrefused"
       - alert: KlammOverloaded
         expr: max without (resource) (klamm_overloaded) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is at its limit, and slows down its largest clients"
-          runbook: "docs/operate/monitoring.md#klammoverloaded"
+          runbook: "docs/operate/findings.md#overloaded"
       - alert: KlammGroupFallsBehind
         # Brokers before 0.6.0 have only klamm_group_lag.
         expr: >-
@@ -143,7 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Records pile up in a partition of {{ $labels.topic }} in which group {{ $labels.group }} has never committed"
-          runbook: "docs/operate/monitoring.md#klammgroupskipspartition"
+          runbook: "docs/operate/findings.md#group-uncommitted"
       - alert: KlammGroupUnstable
         expr: max by (cluster, namespace, klamm_cluster, group, client_id, host) (klamm_group_client_rebalances) > 0
         for: 2m
@@ -159,14 +159,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} has kept rebalancing for 20 minutes"
-          runbook: "docs/operate/monitoring.md#klammgroupkeepsrebalancing"
+          runbook: "docs/operate/findings.md#group-rebalancing"
       - alert: KlammLagUnknown
         expr: klamm_groups_listed == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot measure the lag of its groups in time, so alerts about them may not fire"
-          runbook: "docs/operate/monitoring.md#klammlagunknown"
+          runbook: "docs/operate/findings.md#klammlagunknown"
       - alert: KlammClientThrottled
         expr: max by (cluster, namespace, klamm_cluster, user, client_id, quota) (rate(klamm_quota_throttle_seconds_total[5m])) > 0.1
         for: 10m
@@ -194,21 +194,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Share groups on {{ $labels.instance }} have given up records that were rejected or delivered too often"
-          runbook: "docs/operate/monitoring.md#klammqueuegivesuprecords"
+          runbook: "docs/operate/findings.md#klammqueuegivesuprecords"
       - alert: KlammQueueLocksExpire
         expr: increase(klamm_share_expired_locks_total[5m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Members of share groups on {{ $labels.instance }} keep records for longer than their locks last"
-          runbook: "docs/operate/monitoring.md#klammqueuelocksexpire"
+          runbook: "docs/operate/findings.md#klammqueuelocksexpire"
       - alert: KlammQueueStateUnavailable
         expr: increase(klamm_share_partition_timeouts_total[2m]) > 0
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot load or store the state of share groups, so their members wait"
-          runbook: "docs/operate/monitoring.md#klammqueuestateunavailable"
+          runbook: "docs/operate/findings.md#klammqueuestateunavailable"
       - alert: KlammStreamsGroupNotReady
         expr: sum by (cluster, namespace, klamm_cluster) (klamm_groups{state="NotReady"}) > 0
         for: 5m
@@ -222,31 +222,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Records on {{ $labels.instance }} are {{ $value }} seconds late for the object store"
-          runbook: "docs/operate/monitoring.md#klammuploadsoverdue"
+          runbook: "docs/operate/findings.md#uploads-late"
       - alert: KlammBackupOld
         expr: min by (cluster, namespace, klamm_cluster) (klamm_remote_backup_age_seconds) > 1800
         labels: {severity: warning}
         annotations:
           summary: "The metadata has changed {{ $value }} seconds ago, and has no backup since"
-          runbook: "docs/operate/monitoring.md#klammbackupold"
+          runbook: "docs/operate/findings.md#backup-late"
       - alert: KlammMirrorFailed
         expr: sum by (cluster, namespace, klamm_cluster, topic) (klamm_mirror_failed_partitions) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions of the mirror {{ $labels.topic }} cannot be copied"
-          runbook: "docs/operate/monitoring.md#klammmirrorfailed"
+          runbook: "docs/operate/findings.md#mirror-failed"
       - alert: KlammMirrorStalled
         expr: max by (cluster, namespace, klamm_cluster, topic) (klamm_mirror_silent_seconds) > 60
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "No copier has reached the mirror {{ $labels.topic }} for {{ $value }} seconds"
-          runbook: "docs/operate/monitoring.md#klammmirrorstalled"
+          runbook: "docs/operate/findings.md#mirror-stalled"
       - alert: KlammMirrorLagging
         expr: max by (cluster, namespace, klamm_cluster, topic) (klamm_mirror_lag_seconds) > 60
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The mirror {{ $labels.topic }} is {{ $value }} seconds behind its source"
-          runbook: "docs/operate/monitoring.md#klammmirrorlagging"
+          runbook: "docs/operate/findings.md#mirror-lagging"

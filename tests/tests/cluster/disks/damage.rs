@@ -1,4 +1,4 @@
-//! Files are damaged or lost. The commands are those of `docs/operate/damaged-files.md`, as printed there.
+//! Files are damaged or lost. The commands are those of `docs/operate/disk-failures.md`, as printed there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,7 +20,7 @@ use tokio::process::Command;
 use crate::cluster::admin::verbs::Verbs;
 use crate::cluster::{SECOND, broker, three};
 
-const MANUAL: &str = include_str!("../../../../docs/operate/damaged-files.md");
+const MANUAL: &str = include_str!("../../../../docs/operate/disk-failures.md");
 const RECOVERY: &str = include_str!("../../../../docs/operate/recovery.md");
 /// Three records fill a segment.
 const VALUE_BYTES: usize = 300_000;
