@@ -12,7 +12,7 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use klamm_tests::{node_process, tools};
 
-use self::plan::{RUNS, TABLES};
+use self::plan::{PERFORMANCE, README, RUNS, TABLES};
 use self::samples::Samples;
 use crate::{load, machine};
 
@@ -46,9 +46,16 @@ pub(crate) fn run() -> anyhow::Result<()> {
         } else {
             table.markdown(&cells)
         };
-        let page = replace_block(&fs::read_to_string(&path)?, table.name, &format!("{body}\n{caption}\n"));
-        fs::write(&path, page.with_context(|| table.page)?)?;
+        let text = if table.page == README { format!("{body}\n{caption}\n") } else { body };
+        write_block(&path, table.name, &text)?;
     }
+    // The manual's page has the caption once, for all its tables.
+    write_block(&root.join(PERFORMANCE), "setup", &format!("{caption}\n"))
+}
+
+fn write_block(path: &Path, name: &str, text: &str) -> anyhow::Result<()> {
+    let page = replace_block(&fs::read_to_string(path)?, name, text);
+    fs::write(path, page.with_context(|| path.display().to_string())?)?;
     Ok(())
 }
 
@@ -87,14 +94,14 @@ fn measure(directory: &Path, setup: u32, arguments: &[&str]) -> anyhow::Result<P
 
 fn caption(program: &Path) -> anyhow::Result<String> {
     let output = stdout_of(Command::new(program).arg("--version"))?;
-    let version = output.trim().strip_prefix("klamm ").context("the program prints no version")?;
+    let commit = output.split(['(', ')']).nth(1).context("the program prints no commit")?;
     let java = stdout_of(Command::new(tools::java()?).arg("--version"))?;
     let java = java.split_whitespace().nth(1).context("java prints no version")?;
     let cores = std::thread::available_parallelism()?;
     let memory_gib = machine::meminfo_kib("MemTotal")?.div_ceil(1 << 20);
     Ok(format!(
-        "*Klamm {version} and Kafka {} on Java {java}, with their clients on {cores} cores ({}) and {memory_gib} GiB. \
-         Each figure is the median of its passes, with their range in parentheses.*",
+        "*Klamm at commit {commit} and Kafka {} on Java {java}, with their clients on {cores} cores ({}) and \
+         {memory_gib} GiB. Each figure is the median of its passes, with their range in parentheses.*",
         load::kafka_version()?,
         machine::processor_name()?
     ))

@@ -2,8 +2,8 @@
 
 use super::table::{Heading, Table};
 
-const README: &str = "README.md";
-const PERFORMANCE: &str = "docs/concepts/performance.md";
+pub(super) const README: &str = "README.md";
+pub(super) const PERFORMANCE: &str = "docs/concepts/performance.md";
 
 /// The arguments of each run. Each starts its own clusters, and warms Kafka.
 pub(super) const RUNS: &[&[&str]] = &[
