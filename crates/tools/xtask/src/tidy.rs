@@ -11,6 +11,7 @@ mod layers;
 mod limits;
 mod links;
 mod manifests;
+mod manual;
 mod mutant_names;
 mod names;
 mod purity;
@@ -64,6 +65,7 @@ pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     findings.extend(names::check(&files, &sources));
     findings.extend(text::check(&files));
     findings.extend(links::check(&files));
+    findings.extend(manual::check(&files, env!("CARGO_PKG_VERSION")));
     findings.extend(top_level::check(&files));
     findings.extend(manifests::check(workspace, &files));
     findings.extend(mutant_names::check(&files));
