@@ -79,7 +79,7 @@ async fn a_standby_is_rehearsed_takes_over_and_hands_back() {
         ("main-1:9092,main-2:9092", main.endpoint(1).to_string()),
         ("standby-1:9092,standby-2:9092", standby.endpoint(1).to_string()),
     ];
-    let mut reader = Reader::open("docs/operate/standby.md", &main.endpoint(1), addresses);
+    let mut reader = Reader::open("docs/operate/mirror.md", &main.endpoint(1), addresses);
     reader
         .types("klamm topic create orders --partitions 1; printf 'a\\nb\\nc\\n' | klamm topic produce orders")
         .await;
