@@ -1,4 +1,4 @@
-//! The page on Apache Pinot: its Kafka plug-in fills a table, and queries count each record once while nodes are killed.
+//! The manual's example for Pinot: its plug-in fills a table, and queries count each record once while nodes are killed.
 
 use klamm_tests::hosts::Namespace;
 use klamm_tests::skip;
@@ -23,7 +23,7 @@ async fn the_pinot_table_has_each_record_once_after_kills() {
     };
     let Some(namespace) = Namespace::enter() else { return };
     let mut walk =
-        Walkthrough::start(&namespace, &Page::read("docs/develop/pinot.md"), &[SMALL_SEGMENTS]).await;
+        Walkthrough::start(&namespace, &Page::read("docs/develop/frameworks.md"), &[SMALL_SEGMENTS]).await;
     let mut command = program.command();
     command.env("JDK_JAVA_OPTIONS", JAVA_OPTIONS).arg(walk.home());
     let mut pinot = walk.start_server("pinot", command);

@@ -7,7 +7,7 @@ pub(crate) const WORKED_PATH: [&str; 6] = [
     "docs/operate/secured-cluster.md",
     "docs/operate/tls-and-logins.md",
     "docs/operate/acls-and-quotas.md",
-    "docs/operate/audit.md",
+    "docs/operate/security.md",
     "docs/operate/changing-nodes.md",
     "docs/operate/upgrading.md",
 ];
@@ -21,12 +21,10 @@ pub(crate) const RUN_ELSEWHERE: &[&str] = &[
     "docs/develop/local-cluster.md",
     // The long tests of the modules `iceberg` and `pinot` follow these.
     "docs/develop/iceberg.md",
-    "docs/develop/pinot.md",
+    "docs/develop/frameworks.md",
     // The module `mirror` follows these with two clusters.
     "docs/start/moving-from-kafka.md",
-    "docs/operate/standby.md",
-    // No test runs this one, since no package registry has the bridge.
-    "docs/develop/http.md",
+    "docs/operate/mirror.md",
 ];
 
 /// A block with a line that starts like this is only parsed.
@@ -71,25 +69,20 @@ const NOT_RUN: &[&str] = &[
 /// The programs that may run outside the worked path. A block with another one fails the test until it is listed here
 /// or above, so that no new command runs on a developer's machine unseen.
 const PROGRAMS: &[&str] =
-    &["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh", "python", "java", "node", "protoc"];
+    &["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh", "python", "java", "node"];
 
 /// A command that starts like this gets Ctrl-C when it has printed as many lines as the page shows.
 pub(crate) const UNTIL_CTRL_C: &[&str] =
     &["python worker.py", "java -cp 'lib/*' Worker.java", "node consumer.mjs"];
 
 /// A command that starts like this must end with exit code 1.
-pub(crate) const REFUSED: &[&str] = &[
-    "python producer.py order-3.avsc",
-    "klamm schema check orders-value order-3.avsc",
-    "klamm schema check shipments-value",
-    r#"python measure.py reading-1.json '{"sensor": "a", "celsius": "warm"}'"#,
-];
+pub(crate) const REFUSED: &[&str] = &["klamm schema check shipments-value"];
 
 /// A command that starts like this may print the shown lines in any order.
 pub(crate) const ANY_ORDER: &[&str] = &[];
 
 /// The page shows only an example of what a command that starts like this prints.
-pub(crate) const OUTPUT_VARIES: &[&str] = &["klamm tier status", "klamm tier verify"];
+pub(crate) const OUTPUT_VARIES: &[&str] = &["klamm tier status"];
 
 /// What a page expects to exist.
 const GIVEN: &[(&str, &str)] = &[("docs/reference/command-line.md", "klamm topic create orders copy")];
