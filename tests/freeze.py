@@ -1,0 +1,58 @@
+"""Runs a command while its processes are frozen at random, as on a busy host: freeze.py COMMAND...
+
+Every two seconds, one of the command's descendants is stopped for a second. The exit code is the command's.
+"""
+
+import contextlib
+import os
+import random
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+FROZEN_S = 1
+BETWEEN_S = 1
+
+
+def descendants(root: int) -> list[int]:
+    """The live processes below `root`, without those that a test has stopped."""
+    children: dict[int, list[tuple[int, str]]] = {}
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            state, parent = path.read_text().rpartition(")")[2].split()[:2]
+            children.setdefault(int(parent), []).append((int(path.parent.name), state))
+    found: list[int] = []
+    parents = [root]
+    while parents:
+        for pid, state in children.get(parents.pop(), []):
+            parents.append(pid)
+            if state not in "TZ":
+                found.append(pid)
+    return found
+
+
+def freeze(pid: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            time.sleep(FROZEN_S)
+        finally:
+            os.kill(pid, signal.SIGCONT)
+
+
+def main(arguments: list[str]) -> int:
+    freezes = 0
+    with subprocess.Popen(arguments) as command:
+        while command.poll() is None:
+            if candidates := descendants(command.pid):
+                freeze(random.choice(candidates))
+                freezes += 1
+            time.sleep(BETWEEN_S)
+    print(f"{freezes} freezes", file=sys.stderr)
+    return command.returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
