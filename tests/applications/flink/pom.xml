@@ -7,7 +7,7 @@
   <version>1</version>
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
-    <flink.version>2.2.1</flink.version>
+    <flink.version>2.3.0</flink.version>
   </properties>
   <dependencies>
     <dependency>
@@ -28,7 +28,7 @@
     <dependency>
       <groupId>org.apache.flink</groupId>
       <artifactId>flink-connector-kafka</artifactId>
-      <version>5.0.0-2.2</version>
+      <version>5.1.0-2.3</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

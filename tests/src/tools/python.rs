@@ -40,7 +40,7 @@ impl PythonEnvironment {
         let binding = Self::CONFLUENT_KAFKA.replace("==", "[avro,json,protobuf]==");
         Self::with(
             "schema-registry",
-            &[&binding, "fastavro==1.16.0", "jsonschema==4.26.0", "protobuf==7.37.1"],
+            &[&binding, "fastavro==1.17.0", "jsonschema==4.26.0", "protobuf==7.37.1"],
         )
     }
 
