@@ -166,6 +166,7 @@ impl ChannelPool {
                 }
                 () = next_attempt, if attempts.len() < HEDGED_ATTEMPTS_MAX => {}
             }
+            tracing::debug!(%address, ?traffic_class, "no response yet; repeating the call on a new connection");
             channel = self.new_channel(address, traffic_class).map_err(invalid)?;
         }
     }
@@ -198,6 +199,7 @@ impl ChannelPool {
 
     /// A call has timed out, so its connection may be dead. Forgets the channel, unless it is new.
     pub fn on_timeout(&self, address: &NodeAddress, traffic_class: TrafficClass) {
+        tracing::debug!(%address, ?traffic_class, "call to a node timed out");
         let key = (address.clone(), traffic_class);
         let mut channels = self.channels.lock();
         if channels.get(&key).is_some_and(|pooled| pooled.created.elapsed() >= CHANNEL_AGE_MIN) {

@@ -216,6 +216,9 @@ impl Store {
             None => timed.await,
         };
         shared.counters.add_call(call, result.is_ok());
+        if let Err(error) = &result {
+            tracing::debug!(%call, %error, "call to the object store failed");
+        }
         result
     }
 }

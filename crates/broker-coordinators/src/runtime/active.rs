@@ -390,7 +390,11 @@ impl<S: Shard> ActiveShard<S> {
                 return Err(Diverged);
             }
             // For example after a timeout, the records are still in the log and may be committed later.
-            Err(failure) => self.fail_replies(replies, (&failure).into()),
+            Err(failure) => {
+                let partition = self.host.partition.partition();
+                tracing::debug!(%partition, error = %failure, "coordinator append not committed");
+                self.fail_replies(replies, (&failure).into());
+            }
         }
         Ok(())
     }

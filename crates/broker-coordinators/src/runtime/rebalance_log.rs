@@ -15,7 +15,9 @@ pub(super) struct RebalanceLog {
 
 impl RebalanceLog {
     pub(super) fn write(&mut self, now: Timestamp, group: &str, rebalance: &Rebalance) {
-        let Some(held_back) = self.admit(now) else { return };
+        let Some(held_back) = self.admit(now) else {
+            return tracing::debug!(group, cause = rebalance.cause.name(), "group rebalances");
+        };
         let member = rebalance.member.as_ref();
         tracing::info!(
             group,

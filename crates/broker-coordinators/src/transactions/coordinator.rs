@@ -118,6 +118,11 @@ impl TransactionCoordinator {
 
     /// Queues a request for the transactional id `id`, which fails if another broker coordinates it.
     pub fn request(&self, id: &str, request: TransactionRequest) -> PendingReply<TransactionResponse> {
+        if let TransactionRequest::InitProducerId { .. } | TransactionRequest::End { committed: false, .. } =
+            request
+        {
+            tracing::debug!(?request, "request aborts the open transaction, if any");
+        }
         self.runtime.request(id, request, None)
     }
 

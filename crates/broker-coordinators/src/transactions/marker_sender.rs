@@ -327,6 +327,10 @@ impl MarkerSender {
             self.has_waiting_markers |= sent + partitions.len() > PARTITIONS_MAX;
             partitions.truncate(PARTITIONS_MAX.saturating_sub(sent));
             if !partitions.is_empty() {
+                tracing::debug!(
+                    id = &*pending.id, producer = ?pending.producer, committed = pending.committed,
+                    started_ms = pending.started, leader = %queue.leader, is_retry = queue.is_retry, "sending markers"
+                );
                 batches.push(MarkerBatch { decision: decision.clone(), marker, partitions });
             }
         }

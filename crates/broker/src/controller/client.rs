@@ -246,6 +246,7 @@ impl ControllerClient {
                 }
                 Err(error) => error,
             };
+            tracing::debug!(%address, request = std::any::type_name::<R>(), %error, "call to the controller failed");
             let is_named = self.on_failure(&address, &error);
             let is_final = match error {
                 // A single controller may have the wrong cluster id or secret itself.

@@ -9,7 +9,7 @@ use klamm_log::{AppendError as LogAppendError, LogError};
 use klamm_replica::{Alarm, AppendId, DeletionError, DeletionId, Effect, Effects, Event};
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
-use super::isr_log::IsrBefore;
+use super::isr_log::{IsrBefore, log_proposal};
 use super::step_io::{Records, StepIo};
 use super::{Interest, PartitionHandle, State};
 
@@ -121,6 +121,7 @@ impl PartitionHandle {
             Effect::RespondToFetch { bounds, .. } => io.follower = Some(Ok(bounds)),
             Effect::RejectFetch { rejection, .. } => io.follower = Some(Err(rejection)),
             Effect::ProposeIsr(proposal) => {
+                log_proposal(&self.partition, &state.replica, &proposal, self.now());
                 // From now on, the proposed members too must confirm a leader that has no session.
                 self.publish_role(state);
                 context.proposals.propose(self, proposal);

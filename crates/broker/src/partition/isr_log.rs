@@ -2,8 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use klamm_replica::{IsrState, Registration, Replica};
-use klamm_types::{BrokerId, TopicPartition};
+use klamm_replica::{IsrProposal, IsrState, Registration, Replica};
+use klamm_types::{BrokerId, Timestamp, TopicPartition};
+
+/// Logs a proposal with the last fetch of each follower, which shows how far and for how long it lags.
+pub(super) fn log_proposal(
+    partition: &TopicPartition,
+    replica: &Replica,
+    proposal: &IsrProposal,
+    now: Timestamp,
+) {
+    let brokers = replica.registration().into_iter().flat_map(|registration| &registration.replicas);
+    let fetches = brokers.filter_map(|broker| Some((broker.0, replica.follower(*broker)?.fetched())));
+    tracing::debug!(
+        %partition, ?proposal, now = now.0, log_end_offset = %replica.log().log_end_offset(),
+        last_fetches = ?fetches.collect::<Vec<_>>(), "proposing an ISR"
+    );
+}
 
 /// The in-sync set before a step that may change it.
 #[derive(Debug)]

@@ -109,6 +109,7 @@ impl PartitionHandle {
             matches!(outcome, FetchOutcome::Records { is_acknowledged: true, .. });
         let (mut records, high_watermark, log_start_offset, leader_end_offset, removed_end) = match outcome {
             FetchOutcome::Rejected(rejection) => {
+                tracing::debug!(partition = %self.partition, ?rejection, "leader rejected the fetch");
                 return (FetchResponse::Rejected(rejection), StepIo::default());
             }
             FetchOutcome::Tiered { state, log_start_offset } => {
@@ -164,6 +165,7 @@ impl PartitionHandle {
 
     /// Handles the controller's response to this leader's proposal of an in-sync set.
     pub fn on_isr_answer(&self, proposal: ProposalId, answer: IsrResponse) {
+        tracing::debug!(partition = %self.partition, ?proposal, ?answer, "ISR proposal answered");
         self.submit(Input::IsrProposalCompleted { proposal, answer });
     }
 

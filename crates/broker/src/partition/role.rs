@@ -143,6 +143,9 @@ impl PartitionHandle {
         if **old == new {
             return;
         }
+        if is_new_role {
+            tracing::debug!(partition = %self.partition, role = ?new, "role changed");
+        }
         self.count_isr_change(&old, &new);
         self.role.store(std::sync::Arc::new(new));
         if is_new_role {

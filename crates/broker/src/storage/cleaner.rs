@@ -300,6 +300,7 @@ impl Shared {
         let time = self.clock.deletion_time();
         // A pass replaces segments only by complete ones, and the next pass starts with an empty map.
         let cleaned = catch_unwind(AssertUnwindSafe(|| cleaner.clean(log, time, &mut progress)));
+        tracing::debug!(%partition, result = ?cleaned.as_ref().ok(), "log cleaner: pass ended");
         let mut state = self.lock();
         let Ok(cleaned) = cleaned else {
             state.schedule.on_failed(partition, PANICKED.to_owned(), self.clock.wall());
@@ -362,6 +363,7 @@ fn find_cleanable(
         Ok(found) => (found, rolled.err()),
         Err(error) => (None, Some(error)),
     };
+    tracing::trace!(partition = %log.partition(), range = ?found, "log cleaner: checked the log");
     // An offline directory is reported once, not for each of its logs.
     if let Some(error) = error.filter(|error| !matches!(error, LogError::Offline(_) | LogError::Deleted(_))) {
         let (partition, reason) = (log.partition().clone(), error.to_string());

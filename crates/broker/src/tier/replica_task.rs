@@ -143,6 +143,7 @@ impl ReplicaTask {
     }
 
     fn end_task(&mut self, outcome: TierOutcome) {
+        tracing::debug!(partition = %self.partition.partition(), ?outcome, "tiering task ended");
         let settings = view::settings(&self.context, &self.partition);
         self.machine.on_outcome(self.context.clock.now(), &settings, outcome);
     }
@@ -154,9 +155,11 @@ impl ReplicaTask {
             self.failure.take_if(|failure| failure.activity == activity);
             return;
         };
+        let partition = self.partition.partition();
         if let Some(held_back) = self.context.failure_log.take() {
-            let partition = self.partition.partition();
             tracing::warn!(%partition, %error, held_back, "cannot {}; it is tried again", activity.text());
+        } else {
+            tracing::debug!(%partition, %error, "cannot {}; it is tried again", activity.text());
         }
         let now = self.context.clock.now();
         let limits = self.context.tier.limits();
@@ -174,6 +177,7 @@ impl ReplicaTask {
 
 async fn execute(context: Arc<TierContext>, partition: PartitionHandle, task: TierTask) -> Ended {
     let key = partition.tier_key();
+    tracing::debug!(partition = %partition.partition(), ?task, "tiering task started");
     let result = match task {
         TierTask::Upload(wanted) => {
             let is_internal = is_always_copied(&context.host.image(), &partition.partition().topic);
@@ -247,6 +251,7 @@ async fn collect(
     if !dead.is_empty() {
         let holds = Hold::list(store, key.topic).await?;
         if holds.iter().any(|hold| hold.is_active(context.wall())) || !context.bucket.may_delete() {
+            tracing::debug!(partition = %partition.partition(), ?holds, "dead objects may not be deleted yet");
             return Ok(TierOutcome::Failed);
         }
         let ended: Vec<_> = holds.into_iter().map(Hold::key).collect();

@@ -18,7 +18,11 @@ pub(super) fn to_request_error<E: HasErrorCode + std::error::Error>(error: &E) -
 
 /// An error code with its message.
 pub(super) fn request_error(code: ErrorCode, message: impl Into<String>) -> pb::RequestError {
-    pb::RequestError { code: code.into(), message: message.into() }
+    let message = message.into();
+    // The message about an invalid setting quotes its value.
+    let reason = (code != ErrorCode::InvalidConfig).then_some(message.as_str());
+    tracing::debug!(%code, reason, "request rejected");
+    pb::RequestError { code: code.into(), message }
 }
 
 /// The error for a request that cannot be decoded.

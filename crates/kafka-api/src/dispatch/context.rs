@@ -8,7 +8,9 @@ use klamm_broker::Clock;
 use klamm_protocol::ApiKey;
 use klamm_types::Timestamp;
 use parking_lot::Mutex;
+use tracing::field::Empty;
 
+use crate::audit::shortened;
 use crate::authorization::access_check::AccessCheck;
 use crate::dispatch::quirks::Quirk;
 use crate::login::session::Session;
@@ -134,7 +136,23 @@ pub struct RequestContext {
     pub memory: RequestMemory,
 }
 
+/// Fills a field of the current request's [span](RequestContext::span).
+pub(crate) fn record_in_span(field: &'static str, value: &str) {
+    if tracing::span_enabled!(tracing::Level::DEBUG) {
+        tracing::Span::current().record(field, shortened(value));
+    }
+}
+
 impl RequestContext {
+    /// At the level `debug`, names the request and its client in every line that its handler logs.
+    pub(super) fn span(&self) -> tracing::Span {
+        tracing::debug_span!(
+            "request", api = %self.key, version = self.version, correlation_id = self.correlation_id,
+            connection = self.connection.get(), peer = %self.peer, principal = self.session.principal().name(),
+            client_id = self.client_id.as_deref().map(shortened), group = Empty, transactional_id = Empty,
+        )
+    }
+
     /// Whether the connection was already open at this time, which has passed. Its client may have older metadata.
     pub(crate) fn was_connected_at(&self, time: Timestamp) -> bool {
         self.connected_at < time && time <= Clock::start().wall()

@@ -4,6 +4,7 @@
 //! it does no more than hide the type of the message.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use klamm_protocol::{
-    ApiKey, ApiMessage, EncodeError, Encoded, EncodedItems, Writer, encode_response_header,
+    ApiKey, ApiMessage, EncodeError, Encoded, EncodedItems, ErrorCode, Writer, encode_response_header,
 };
 use tokio::time::Instant;
 
@@ -69,6 +70,8 @@ pub(crate) struct Responder {
     /// Since when the handler runs. This is measured only for a request with a quota.
     busy_since: Option<Instant>,
     audited: Option<Box<AuditedChange>>,
+    /// Entered while the handler runs.
+    pub(super) span: tracing::Span,
 }
 
 impl Responder {
@@ -91,6 +94,7 @@ impl Responder {
             throttle_min,
             busy_since: None,
             audited: None,
+            span: context.span(),
         };
         responder.start_timer();
         responder
@@ -148,8 +152,19 @@ impl Responder {
         if let Some(audited) = &mut self.audited {
             audited.on_response(encoded.errors());
         }
+        if encoded.errors().is_empty() {
+            tracing::trace!(bytes = encoded.len(), "request handled");
+        } else {
+            let names = encoded.errors().iter().map(|code| ErrorCode::from_peer((*code).into()).name());
+            tracing::debug!(errors = ?names.collect::<BTreeSet<_>>(), "response has errors");
+        }
         let throttle_time_ms = self.count(encoded.len());
         if throttle_time_ms > 0 {
+            tracing::debug!(
+                throttle_time_ms,
+                is_overloaded = !self.throttle_min.is_zero(),
+                "client throttled"
+            );
             message.set_throttle_time_ms(throttle_time_ms);
             // This fails only in a version without the field. The connection is muted all the same.
             encoded = self.encode(message, items).unwrap_or(encoded);
@@ -246,6 +261,7 @@ impl Future for EncodedResponseFuture {
         match &mut *self {
             Self::Now(encoded) => encoded.take().map_or(Poll::Pending, Poll::Ready),
             Self::Handling(responder, response) => {
+                let _entered = responder.span.clone().entered();
                 responder.start_timer();
                 let polled = response.poll(context, responder);
                 responder.stop_timer();

@@ -215,6 +215,7 @@ impl ApiTable {
         let behind_first = usize::try_from(version - entry.row.versions.min()).unwrap_or_default();
         let served = ServedVersion(entry.first_version + behind_first);
         let mut responder = Responder::start(&context, body.position() + body.remaining());
+        let _entered = responder.span.clone().entered();
         // Kafka does not look at what follows a request, and clients rely on that: librdkafka 2.16 sends three bytes too
         // many in a Metadata request for all topics, and one in AlterUserScramCredentials.
         let body = body.ignoring_behind(usize::MAX);

@@ -17,7 +17,7 @@ use crate::settings::node_config::LogFormat;
 /// The name of the default level.
 const ROOT: &str = "root";
 /// The parts of a node that log, as they are offered to operators.
-const PARTS: [&str; 9] = [
+const PARTS: [&str; 10] = [
     "klamm_broker",
     "klamm_broker_coordinators",
     "klamm_control",
@@ -27,6 +27,7 @@ const PARTS: [&str; 9] = [
     "klamm_node",
     "klamm_replica",
     "klamm_rpc",
+    "klamm_tier",
 ];
 /// Libraries that log too much for the operator of a node, with their minimum level. openraft warns about
 /// every failed heartbeat, which the controller logs once. Parts of openraft log an error when its core has

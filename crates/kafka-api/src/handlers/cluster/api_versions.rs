@@ -139,6 +139,10 @@ impl Handler for ApiVersionsHandler {
         let response = match self.check(context.version, &request) {
             Ok(()) => {
                 context.software.set(&request.client_software_name, &request.client_software_version);
+                tracing::debug!(
+                    listener = %context.listener, software = context.software.name(),
+                    software_version = context.software.version(), "client asks for the API versions"
+                );
                 self.response(context.version)
             }
             Err(rejection) => {

@@ -6,7 +6,7 @@ use klamm_broker_coordinators::{CoordinatorError, Groups, PendingReply, RequestG
 use klamm_coordinator::group::{Caller, GroupQuery, GroupRequest, GroupResponse, VisibleTopics};
 use klamm_protocol::ErrorCode;
 
-use crate::dispatch::context::{RequestContext, RequestMemory};
+use crate::dispatch::context::{RequestContext, RequestMemory, record_in_span};
 use crate::dispatch::quirks::Quirk;
 
 /// All operations on a group, as a bit set of their numbers in Kafka's ACLs: read, delete, describe, describe
@@ -66,6 +66,7 @@ pub(crate) struct Asked(PendingReply<GroupResponse>);
 
 impl Asked {
     pub(crate) fn new(groups: &Arc<dyn Groups>, group: &str, request: GroupRequest) -> Self {
+        record_in_span("group", group);
         Self(groups.request(group, request, None))
     }
 
@@ -76,6 +77,7 @@ impl Asked {
         request: GroupRequest,
         memory: &RequestMemory,
     ) -> Self {
+        record_in_span("group", group);
         Self(groups.request(group, request, release_when_handled(memory)))
     }
 

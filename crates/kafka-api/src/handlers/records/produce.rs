@@ -232,7 +232,10 @@ impl From<AppendFailure> for Failure {
         if let AppendFailure::Early(_) | AppendFailure::Refused(_) = failure {
             return Self { code, message: Some(failure.to_string()), records: Vec::new() };
         }
-        let AppendFailure::Log(error) = &failure else { return code.into() };
+        let AppendFailure::Log(error) = &failure else {
+            tracing::debug!(error = %failure, "append not acknowledged");
+            return code.into();
+        };
         let text = error.to_string();
         let (indexes, reason) = match error {
             klamm_log::AppendError::Invalid(invalid @ ValidationError::KeyRequired { .. }) => {
@@ -528,6 +531,9 @@ impl Job {
     }
 
     fn close_or_respond(&self, acks: Acks, outcomes: Vec<TopicOutcomes>) -> Response<ProduceResponse> {
+        if tracing::enabled!(tracing::Level::DEBUG) {
+            self.log_rejections(&outcomes);
+        }
         if acks != Acks::None {
             return Response::Message(self.response(outcomes));
         }

@@ -10,7 +10,7 @@ use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
 use klamm_types::{PartitionId, ProducerId, TopicName, TopicPartition};
 
-use crate::dispatch::context::RequestContext;
+use crate::dispatch::context::{RequestContext, record_in_span};
 use crate::dispatch::table::BoxFuture;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::coordinator_code;
@@ -83,6 +83,7 @@ pub(crate) async fn with_fresh_id(
     id: &str,
     request: impl Fn(Option<ProducerId>) -> TransactionRequest,
 ) -> Result<Producer, ErrorCode> {
+    record_in_span("transactional_id", id);
     let mut response = transactions.request(id, request(None)).done().await;
     if let Ok(TransactionResponse::NeedsProducerId) = response {
         let fresh = Arc::clone(producer_ids).next().await.ok_or(ErrorCode::CoordinatorLoadInProgress)?;

@@ -233,6 +233,25 @@ impl Search {
         }
     }
 
+    /// Logs the partitions that return no records although the consumer is not at their end.
+    pub(super) fn log_empty(&self, found: &Found) {
+        if !tracing::enabled!(tracing::Level::DEBUG) {
+            return;
+        }
+        let asked = self.selections.iter().zip(&self.targets);
+        for (((_, selection), target), (data, records)) in asked.zip(&found.partitions) {
+            if let (Ok((partition, _)), None, None) = (&target.found, records, target.at_end) {
+                tracing::debug!(
+                    partition = %partition.partition(), offset = selection.fetch_offset, code = data.error_code,
+                    last_stable_offset = data.last_stable_offset, high_watermark = data.high_watermark,
+                    preferred_replica = data.preferred_read_replica, diverges_at = data.diverging_epoch.end_offset,
+                    is_paused = target.is_paused, awaits_store = found.store_wait.is_some(),
+                    response_bytes = found.bytes, "fetch returns no records"
+                );
+            }
+        }
+    }
+
     /// Passes the partitions that have become idle to the session.
     pub(super) fn finish(self) {
         let idle = self.targets.into_iter().filter(|target| target.at_end.is_some());
@@ -402,6 +421,7 @@ impl Search {
             }
             Err(ReadFailure::Loading) => Look { data: offsets_only(), records: None, awaits_store: true },
             Err(error) => {
+                tracing::debug!(partition = %partition.partition(), offset = %request.offset, %error, "cannot read");
                 let data = super::rejection(index, read_code(&error));
                 Look { data, records: None, awaits_store: matches!(error, ReadFailure::Store(_)) }
             }

@@ -32,6 +32,7 @@ impl FetchResponder {
     /// The response. Its records are not copied: they are slices of the log files, or of the cache of remote ones.
     pub(super) fn answer(&self, search: Search, found: Found) -> Response<FetchResponse> {
         search.count_bytes_out(&found);
+        search.log_empty(&found);
         let mut files = FilePayloads::default();
         let fetched = found.partitions.into_iter().map(|(data, slice)| match slice {
             Some(slice) => PartitionData { records: Some(files.add(slice)), ..data },

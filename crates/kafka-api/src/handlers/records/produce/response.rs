@@ -9,6 +9,7 @@ use klamm_protocol::messages::produce_response::{
 use klamm_protocol::{ErrorCode, Uuid};
 
 use super::{BY_ID_SINCE, Failure, Job, TopicOutcomes};
+use crate::audit::shortened;
 use crate::handlers::records::data_plane::DataPlane;
 use crate::handlers::records::fetch::sessions::TopicKey;
 use crate::handlers::records::leader_hints::LeaderHints;
@@ -47,6 +48,19 @@ impl Job {
             rack: endpoint.rack,
         });
         ProduceResponse { responses, node_endpoints: node_endpoints.collect(), throttle_time_ms: 0 }
+    }
+
+    pub(super) fn log_rejections(&self, outcomes: &[TopicOutcomes]) {
+        for TopicOutcomes { name, id, partitions } in outcomes {
+            let known = DataPlane::topic(&self.plane.image(), &self.key_of_answer(name, *id));
+            let topic = known.as_ref().map_or(shortened(name), |known| known.name.as_str());
+            for (partition, outcome) in partitions {
+                let Err(Failure { code, message, .. }) = outcome else { continue };
+                // The message about a record that violates its schema may quote the record.
+                let reason = message.as_deref().filter(|_| *code != ErrorCode::InvalidRecord);
+                tracing::debug!(topic, partition, %code, reason, "batch rejected");
+            }
+        }
     }
 
     /// The log start for an error about a sequence, or else -1. Clients tell by it whether retention has removed
