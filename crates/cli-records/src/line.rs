@@ -220,7 +220,7 @@ impl LineArgs {
         match (bytes, encoding) {
             (None, _) => out.write_all(self.null.as_deref().unwrap_or_default().as_bytes()),
             (Some(bytes), Encoding::Text) => out.write_all(bytes),
-            (Some(bytes), Encoding::Hex) => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}")),
+            (Some(bytes), Encoding::Hex) => out.write_all(hex::encode(bytes).as_bytes()),
             (Some(bytes), Encoding::Base64) => out.write_all(STANDARD.encode(bytes).as_bytes()),
         }
     }

@@ -65,12 +65,7 @@ impl fmt::Display for Bytes<'_> {
                 }
                 f.write_char('"')?;
             }
-            Err(_) => {
-                f.write_str("0x")?;
-                for byte in shown {
-                    write!(f, "{byte:02x}")?;
-                }
-            }
+            Err(_) => write!(f, "0x{}", hex::encode(shown))?,
         }
         if shown.len() < bytes.len() {
             write!(f, "... ({} bytes)", bytes.len())?;

@@ -1,13 +1,12 @@
 //! Checks whether a node is ready, through its admin listener.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::io;
 use std::time::Duration;
 
+use ureq::Agent;
+
 /// The timeout of one probe.
-const TIMEOUT: Duration = Duration::from_millis(500);
-/// The maximum size of a response in bytes.
-const ANSWER_BYTES_MAX: u64 = 16 << 10;
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The readiness that a node reports.
 pub(crate) struct Readiness {
@@ -21,43 +20,10 @@ pub(crate) struct Readiness {
 /// # Errors
 /// It does not respond.
 pub(crate) fn readiness(address: &str) -> io::Result<Readiness> {
-    let mut rejected = io::ErrorKind::NotFound.into();
-    for address in address.to_socket_addrs()? {
-        match ask(address) {
-            Ok(answer) => return Ok(read(&answer)),
-            Err(error) => rejected = error,
-        }
-    }
-    Err(rejected)
-}
-
-fn ask(address: SocketAddr) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer)?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
-}
-
-fn read(answer: &str) -> Readiness {
-    let is_ready = answer.starts_with("HTTP/1.1 200 ");
-    let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+    let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
+    let agent = config.timeout_global(Some(TIMEOUT)).build().new_agent();
+    let mut response = agent.get(format!("http://{address}/readyz")).call().map_err(ureq::Error::into_io)?;
+    let body = response.body_mut().read_to_string().map_err(ureq::Error::into_io)?;
     let text = body.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ");
-    Readiness { is_ready, text }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn answers_are_read() {
-        let ready = read("HTTP/1.1 200 OK\r\nx: y\r\n\r\nready\n");
-        assert!(ready.is_ready && ready.text == "ready");
-        let starting = read("HTTP/1.1 503 Service Unavailable\r\n\r\nbroker: Fenced\nstarting\n");
-        assert!(!starting.is_ready && starting.text == "broker: Fenced; starting");
-        assert!(!read("").is_ready);
-    }
+    Ok(Readiness { is_ready: response.status() == 200, text })
 }

@@ -23,4 +23,4 @@ pub use encoder::{Encoder, subject_of};
 pub use facts::{SCHEMA_TOPIC_WARNING, schema_topics};
 pub use import::{Import, ImportError};
 pub use messages::{Compatibility, NewSchema, Reference, Setting, StoredSchema, Usage};
-pub use transport::{RegistryClient, RequestError};
+pub use transport::{RegistryClient, RequestError, encoded};

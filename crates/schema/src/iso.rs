@@ -1,13 +1,14 @@
 //! Reads and prints dates, times and durations as ISO 8601 text. Avro and Protobuf accept the same spellings.
 //!
-//! Nothing is guessed or rounded: a year has four digits, and an instant needs its time zone. The parsers of
-//! `chrono` would read `01-02-03` as a day of the year 1, so it only does the arithmetic of the calendar.
+//! Nothing is guessed or rounded: a year has four digits, and an instant needs its time zone.
 
-use std::fmt::Write as _;
+use jiff::civil::{self, Date, DateTime, Time};
+use jiff::fmt::temporal::{Pieces, SpanParser};
+use jiff::tz::Offset;
+use jiff::{SignedDuration, Span};
 
-use chrono::{Datelike as _, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
-
-pub(crate) const NANOS_PER_SECOND: i128 = 1_000_000_000;
+/// Instants are counted from here, because jiff's `Timestamp` ends before the last day of the year 9999.
+pub(crate) const EPOCH: DateTime = civil::date(1970, 1, 1).at(0, 0, 0, 0);
 
 /// How a decoder prints dates, times and durations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,45 +48,78 @@ pub(crate) enum IsoError {
 }
 
 /// Reads `2026-01-31`.
-pub(crate) fn date(text: &str) -> Result<NaiveDate, IsoError> {
-    let mut reader = Reader::new(text, IsoError::Date);
-    let date = reader.date()?;
-    reader.end(date)
+pub(crate) fn date(text: &str) -> Result<Date, IsoError> {
+    Ok(read(&format!("{}T00:00", text.trim()), IsoError::Date)?.0.date())
 }
 
 /// Reads `12:30`, `12:30:00` or `12:30:00.25`.
-pub(crate) fn time_of_day(text: &str) -> Result<NaiveTime, IsoError> {
-    let mut reader = Reader::new(text, IsoError::TimeOfDay);
-    let time = reader.time()?;
-    reader.end(time)
+pub(crate) fn time_of_day(text: &str) -> Result<Time, IsoError> {
+    match read(&format!("1970-01-01T{}", text.trim()), IsoError::TimeOfDay)? {
+        (time, None) => Ok(time.time()),
+        (_, Some(_)) => Err(IsoError::TimeOfDay),
+    }
 }
 
-/// Reads a date and time, and its offset from UTC in seconds if it has one.
-pub(crate) fn date_time(text: &str) -> Result<(NaiveDateTime, Option<i32>), IsoError> {
-    Reader::new(text, IsoError::Local).date_time()
+/// Reads a date and time, and its offset from UTC if it has one.
+pub(crate) fn date_time(text: &str) -> Result<(DateTime, Option<Offset>), IsoError> {
+    read(text, IsoError::Local)
 }
 
 /// Reads a date and time that has no time zone.
-pub(crate) fn local(text: &str) -> Result<NaiveDateTime, IsoError> {
+pub(crate) fn local(text: &str) -> Result<DateTime, IsoError> {
     match date_time(text)? {
         (time, None) => Ok(time),
         (_, Some(_)) => Err(IsoError::Zone),
     }
 }
 
-/// Reads a date and time that has a time zone, and returns it in UTC.
-pub(crate) fn instant(text: &str) -> Result<NaiveDateTime, IsoError> {
-    let (time, offset) = Reader::new(text, IsoError::Instant).date_time()?;
-    Ok(time - TimeDelta::seconds(offset.ok_or(IsoError::NoZone)?.into()))
+/// Reads a date and time that has a time zone, and returns the time since [`EPOCH`] in UTC.
+pub(crate) fn instant(text: &str) -> Result<SignedDuration, IsoError> {
+    let (time, offset) = read(text, IsoError::Instant)?;
+    Ok(time.duration_since(EPOCH) - offset.ok_or(IsoError::NoZone)?.duration_since(Offset::UTC))
+}
+
+fn read(text: &str, malformed: IsoError) -> Result<(DateTime, Option<Offset>), IsoError> {
+    // Databases write the zone after a space, and some write twelve decimals.
+    let mut text = text.trim().replace("UTC", "Z").replace(" Z", "Z").replace(" +", "+").replace(" -", "-");
+    if let Some(point) = text.find(['.', ',']) {
+        let decimals = text[point + 1..].bytes().take_while(u8::is_ascii_digit).count();
+        if decimals > 9 && text.drain(point + 10..=point + decimals).any(|digit| digit != '0') {
+            return Err(IsoError::TooPrecise { digits: 9 });
+        }
+    }
+    // jiff would take bare numbers, such as 1230 for a time of day, and would ignore a zone's name in brackets.
+    if text.get(4..5) != Some("-") || text.get(13..14) != Some(":") || text.contains('[') {
+        return Err(malformed);
+    }
+    let pieces = Pieces::parse(&text);
+    let pieces = pieces.map_err(|error| if error.is_range() { IsoError::Nonexistent } else { malformed })?;
+    let offset = pieces.to_numeric_offset();
+    // jiff would round a leap second down.
+    if text.contains(":60") || offset.is_some_and(|offset| offset.seconds().abs() >= 86_400) {
+        return Err(IsoError::Nonexistent);
+    }
+    Ok((pieces.date().to_datetime(pieces.time().ok_or(malformed)?), offset))
+}
+
+/// Reads a text such as `P1Y2M3W4DT5H6M7.5S` or `-PT90M`.
+pub(crate) fn duration(text: &str) -> Result<Span, IsoError> {
+    SpanParser::new().parse_span(text.trim()).map_err(|_| IsoError::Duration)
 }
 
 /// Returns `None` for a year that four digits cannot hold.
-pub(crate) fn date_text(date: NaiveDate) -> Option<String> {
-    (0..=9_999).contains(&date.year()).then(|| date.to_string())
+pub(crate) fn date_text(date: Date) -> Option<String> {
+    (date.year() >= 0).then(|| date.to_string())
 }
 
 /// The seconds have as many of 0, 3, 6 or 9 decimals as they need, as in Protobuf's JSON.
-pub(crate) fn date_time_text(time: NaiveDateTime, offset_seconds: Option<i32>) -> Option<String> {
+pub(crate) fn time_text(time: Time) -> String {
+    let thousandths = [time.millisecond(), time.microsecond(), time.nanosecond()];
+    let decimals = thousandths.iter().rposition(|part| *part != 0).map_or(0, |last| 3 * (last + 1));
+    format!("{time:.decimals$}")
+}
+
+pub(crate) fn date_time_text(time: DateTime, offset_seconds: Option<i32>) -> Option<String> {
     let zone = match offset_seconds {
         None => String::new(),
         Some(0) => "Z".to_owned(),
@@ -97,175 +131,7 @@ pub(crate) fn date_time_text(time: NaiveDateTime, offset_seconds: Option<i32>) -
             format!("{}{:02}:{:02}", if seconds < 0 { '-' } else { '+' }, minutes / 60, minutes % 60)
         }
     };
-    Some(format!("{}T{}{zone}", date_text(time.date())?, time.time()))
-}
-
-/// A duration. Months and days are separate, since their length varies. All parts have the same sign.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Duration {
-    pub(crate) months: i128,
-    pub(crate) days: i128,
-    pub(crate) nanos: i128,
-}
-
-impl Duration {
-    /// Reads a text such as `P1Y2M3W4DT5H6M7.5S` or `-PT90M`.
-    pub(crate) fn parse(text: &str) -> Result<Self, IsoError> {
-        let mut reader = Reader::new(text, IsoError::Duration);
-        let sign = if reader.skip(&["-"]) { -1 } else { 1 };
-        reader.expect(&["P"])?;
-        if !reader.rest.ends_with(['Y', 'M', 'W', 'D', 'H', 'S']) {
-            return Err(IsoError::Duration);
-        }
-        let months = 12 * reader.amount('Y') + reader.amount('M');
-        let days = 7 * reader.amount('W') + reader.amount('D');
-        let mut nanos = 0;
-        if reader.skip(&["T"]) {
-            nanos = (3_600 * reader.amount('H') + 60 * reader.amount('M')) * NANOS_PER_SECOND;
-            if !reader.rest.is_empty() {
-                let seconds = reader.number(reader.digits())?;
-                nanos += i128::from(seconds) * NANOS_PER_SECOND + i128::from(reader.fraction()?);
-                reader.expect(&["S"])?;
-            }
-        }
-        reader.end(Self { months: sign * months, days: sign * days, nanos: sign * nanos })
-    }
-
-    /// Prints a duration that is not negative.
-    pub(crate) fn text(self) -> String {
-        let part = |amount, unit| if amount == 0 { String::new() } else { format!("{amount}{unit}") };
-        let mut text = format!("P{}{}", part(self.months, 'M'), part(self.days, 'D'));
-        if self.nanos == 0 {
-            return if text == "P" { "PT0S".to_owned() } else { text };
-        }
-        let seconds = self.nanos / NANOS_PER_SECOND;
-        // Writing to a string does not fail.
-        let _ = write!(text, "T{}{}", part(seconds / 3_600, 'H'), part(seconds / 60 % 60, 'M'));
-        let rest = self.nanos % (60 * NANOS_PER_SECOND);
-        if rest != 0 {
-            let _ = write!(text, "{}S", seconds_text(rest));
-        }
-        text
-    }
-}
-
-/// Prints nanoseconds as seconds, without zeros at the end of the decimals.
-pub(crate) fn seconds_text(nanos: i128) -> String {
-    let sign = if nanos < 0 { "-" } else { "" };
-    let text = format!("{sign}{}.{:09}", nanos.abs() / NANOS_PER_SECOND, nanos.abs() % NANOS_PER_SECOND);
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
-}
-
-/// Takes the parts of a text from left to right.
-struct Reader<'a> {
-    rest: &'a str,
-    /// The error for a text of another form.
-    malformed: IsoError,
-}
-
-impl<'a> Reader<'a> {
-    fn new(text: &'a str, malformed: IsoError) -> Self {
-        Self { rest: text.trim(), malformed }
-    }
-
-    fn date_time(mut self) -> Result<(NaiveDateTime, Option<i32>), IsoError> {
-        let date = self.date()?;
-        // Databases put a space in place of the T, as RFC 3339 allows.
-        self.expect(&["T", "t", " "])?;
-        let time = self.time()?;
-        let offset = self.offset()?;
-        self.end((date.and_time(time), offset))
-    }
-
-    fn date(&mut self) -> Result<NaiveDate, IsoError> {
-        let year = self.number(4)?;
-        self.expect(&["-"])?;
-        let month = self.number(2)?;
-        self.expect(&["-"])?;
-        NaiveDate::from_ymd_opt(year.cast_signed(), month, self.number(2)?).ok_or(IsoError::Nonexistent)
-    }
-
-    fn time(&mut self) -> Result<NaiveTime, IsoError> {
-        let hour = self.number(2)?;
-        self.expect(&[":"])?;
-        let minute = self.number(2)?;
-        let (second, nanos) = if self.skip(&[":"]) { (self.number(2)?, self.fraction()?) } else { (0, 0) };
-        NaiveTime::from_hms_nano_opt(hour, minute, second, nanos).ok_or(IsoError::Nonexistent)
-    }
-
-    /// Reads `Z`, `UTC`, `+01:00`, `+0100` or `+01`, if the text goes on.
-    fn offset(&mut self) -> Result<Option<i32>, IsoError> {
-        if self.rest.is_empty() {
-            return Ok(None);
-        }
-        self.skip(&[" "]);
-        if self.skip(&["Z", "z", "UTC"]) {
-            return Ok(Some(0));
-        }
-        let sign = if self.rest.starts_with('-') { -1 } else { 1 };
-        self.expect(&["+", "-"])?;
-        let hours = self.number(2)?;
-        let minutes = if self.skip(&[":"]) || !self.rest.is_empty() { self.number(2)? } else { 0 };
-        if hours >= 24 || minutes >= 60 {
-            return Err(IsoError::Nonexistent);
-        }
-        Ok(Some(sign * (3_600 * hours + 60 * minutes).cast_signed()))
-    }
-
-    /// Reads the decimals of a second as nanoseconds, if there are any.
-    fn fraction(&mut self) -> Result<u32, IsoError> {
-        if !self.skip(&[".", ","]) {
-            return Ok(0);
-        }
-        let (digits, rest) = self.rest.split_at(self.digits());
-        self.rest = rest;
-        if digits.is_empty() {
-            return Err(self.malformed);
-        }
-        let digits = digits.trim_end_matches('0');
-        if digits.len() > 9 {
-            return Err(IsoError::TooPrecise { digits: 9 });
-        }
-        format!("{digits:0<9}").parse().map_err(|_| self.malformed)
-    }
-
-    /// Reads a number with `unit` after it. If something else follows, it reads nothing and returns 0.
-    fn amount(&mut self, unit: char) -> i128 {
-        let (digits, rest) = self.rest.split_at(self.digits());
-        let (Ok(amount), Some(rest)) = (digits.parse::<u32>(), rest.strip_prefix(unit)) else { return 0 };
-        self.rest = rest;
-        amount.into()
-    }
-
-    /// Reads a number of exactly `count` digits.
-    fn number(&mut self, count: usize) -> Result<u32, IsoError> {
-        if count == 0 || self.digits() < count {
-            return Err(self.malformed);
-        }
-        let (digits, rest) = self.rest.split_at(count);
-        self.rest = rest;
-        digits.parse().map_err(|_| IsoError::OutOfRange)
-    }
-
-    /// Counts the digits that come next.
-    fn digits(&self) -> usize {
-        self.rest.bytes().take_while(u8::is_ascii_digit).count()
-    }
-
-    /// Skips one of `choices`, and returns whether there was one.
-    fn skip(&mut self, choices: &[&str]) -> bool {
-        let rest = choices.iter().find_map(|choice| self.rest.strip_prefix(choice));
-        self.rest = rest.unwrap_or(self.rest);
-        rest.is_some()
-    }
-
-    fn expect(&mut self, choices: &[&str]) -> Result<(), IsoError> {
-        if self.skip(choices) { Ok(()) } else { Err(self.malformed) }
-    }
-
-    fn end<T>(&self, value: T) -> Result<T, IsoError> {
-        if self.rest.is_empty() { Ok(value) } else { Err(self.malformed) }
-    }
+    Some(format!("{}T{}{zone}", date_text(time.date())?, time_text(time.time())))
 }
 
 #[cfg(test)]
@@ -283,7 +149,7 @@ mod tests {
             "2026-01-31 07:00:00 -0530",
             "2026-02-01T00:30+12:00",
         ] {
-            assert_eq!(instant(text).map(|time| time.and_utc().timestamp()), Ok(1_769_862_600), "{text}");
+            assert_eq!(instant(text), Ok(SignedDuration::from_secs(1_769_862_600)), "{text}");
         }
     }
 
@@ -305,28 +171,17 @@ mod tests {
             ("2026-01-31 12:30:00 CET", IsoError::Instant),
             ("2026-01-31 12:30:00 UTC+1", IsoError::Instant),
             ("2026-01-31 02:30 PM", IsoError::Instant),
+            ("2026-01-31T12Z", IsoError::Instant),
         ] {
             assert_eq!(instant(text), Err(error), "{text}");
         }
         assert_eq!(local("2026-01-31T12:30:00Z"), Err(IsoError::Zone));
-        assert_eq!(time_of_day("12:30Z"), Err(IsoError::TimeOfDay));
-    }
-
-    #[test]
-    fn durations_keep_months_and_days_apart() {
-        let again = |text| Duration::parse(text).map(Duration::text);
-        for (text, printed) in [
-            ("P1Y2M3W4DT5H6M7.5S", "P14M25DT5H6M7.5S"),
-            ("P1M", "P1M"),
-            ("PT90M", "PT1H30M"),
-            ("PT10S", "PT10S"),
-            ("PT0,001S", "PT0.001S"),
-            ("P0D", "PT0S"),
-        ] {
-            assert_eq!(again(text).as_deref(), Ok(printed));
+        assert_eq!(local("2026-01-31T12:30[Europe/Zurich]"), Err(IsoError::Local));
+        for text in ["20260131", "2026-01-31T12:30", "2026-01-31T12:30:00Z"] {
+            assert_eq!(date(text), Err(IsoError::Date), "{text}");
         }
-        for text in ["P", "PT", "P1DT", "P1S", "PT1D", "P1D1M", "PT1.5H", "PTS", "1D", "P99999999999D"] {
-            assert_eq!(again(text), Err(IsoError::Duration), "{text}");
+        for text in ["12:30Z", "12", "1230", "2026-01-31T12:30"] {
+            assert_eq!(time_of_day(text), Err(IsoError::TimeOfDay), "{text}");
         }
     }
 }

@@ -202,14 +202,7 @@ fn read_headers(text: &[u8]) -> Result<Vec<(Bytes, Option<Bytes>)>, LineError> {
 }
 
 fn hex(text: &[u8]) -> Result<Bytes, LineError> {
-    let error = || field_error("hexadecimal digits, two for each byte", text);
-    let (pairs, rest) = text.as_chunks::<2>();
-    if !rest.is_empty() {
-        return Err(error());
-    }
-    let digit = |digit: u8| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let byte = |[high, low]: &[u8; 2]| Some(digit(*high)? << 4 | digit(*low)?);
-    pairs.iter().map(byte).collect::<Option<Vec<u8>>>().map(Bytes::from).ok_or_else(error)
+    hex::decode(text).map(Bytes::from).map_err(|_| field_error("hexadecimal digits, two for each byte", text))
 }
 
 fn base64(text: &[u8]) -> Result<Bytes, LineError> {

@@ -4,7 +4,6 @@
 //! replaces one that exists.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::Write;
 
 use clap::Subcommand;
@@ -133,10 +132,7 @@ fn ensure_random(secrets: &mut impl Secrets, name: &str, key: &str) -> Result<&'
 fn random_text() -> Result<String, Failure> {
     let random = ring::rand::generate::<[u8; 24]>(&SystemRandom::new());
     let random = random.map_err(|_| Failure::Runtime(std::io::Error::other("no random numbers")))?;
-    Ok(random.expose().iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    }))
+    Ok(hex::encode(random.expose()))
 }
 
 #[cfg(test)]

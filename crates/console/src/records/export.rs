@@ -92,7 +92,7 @@ impl Content {
 
     fn plain(bytes: Option<&[u8]>) -> Self {
         let Some(bytes) = bytes else { return Self::Null };
-        as_text(bytes).map_or_else(|| Self::Hex(hex(bytes)), |text| Self::Text(text.to_owned()))
+        as_text(bytes).map_or_else(|| Self::Hex(hex::encode(bytes)), |text| Self::Text(text.to_owned()))
     }
 
     /// The members of a JSON object, with the names that `klamm topic consume` uses.
@@ -114,16 +114,6 @@ impl Content {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.push(DIGITS[(byte >> 4) as usize] as char);
-        text.push(DIGITS[(byte & 15) as usize] as char);
-    }
-    text
-}
-
 fn json_line(record: &ConsumedRecord, decodings: &Decodings) -> String {
     let part = |name: &str, bytes: Option<&[u8]>, decoding: Option<&Decoding>| {
         let content = Content::of(bytes, decoding);
@@ -131,7 +121,7 @@ fn json_line(record: &ConsumedRecord, decodings: &Decodings) -> String {
             && !matches!(&content, Content::Json(json) if Some(json.as_bytes()) != bytes);
         let mut members = content.members(name);
         if !is_exact {
-            members.push_str(&format!(",\"{name}_hex\":\"{}\"", hex(bytes.unwrap_or_default())));
+            members.push_str(&format!(",\"{name}_hex\":\"{}\"", hex::encode(bytes.unwrap_or_default())));
         }
         if let Some(parsed) = Decoding::text(decoding).and_then(|json| json.parse().ok()) {
             members.push_str(&format!(",\"{name}_checksum\":\"{}\"", checksum_of_json(&parsed)));
@@ -214,7 +204,7 @@ mod tests {
         let value = b"{\r\n \"id\": 9007199254740993,\r\"name\": \"M\\u00fcller\"\n}";
         let plain = record(Some(&[0xff, 0]), Some(value), &[("app", b"a\"b"), ("=x", &[0xfe])]);
         assert_eq!(
-            json_line(&plain, &Decodings::default()).replace('"', "'").replace(&hex(value), "BYTES"),
+            json_line(&plain, &Decodings::default()).replace('"', "'").replace(&hex::encode(value), "BYTES"),
             "{'topic':'orders','partition':0,'offset':7,'timestamp_ms':129600000,'key':'ff00','key_encoding':'hex',\
              'value':{ 'id': 9007199254740993, 'name': 'Müller' },'value_hex':'BYTES',\
              'headers':[{'key':'app','value':'a\\'b'},{'key':'=x','value':'fe','value_encoding':'hex'}]}\n"

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use klamm_client::{ClientSecurity, HttpsTrust, Login, SaslMechanism, Secret, Store, TlsError};
+use percent_encoding::percent_decode_str;
 use ureq::http;
 
 /// Where a registry is, and how to log in: `http://[USER:PASSWORD@]HOST:PORT`. Commas separate the addresses
@@ -172,7 +173,7 @@ impl RegistryAddress {
             return Err(RegistryAddressError::Malformed);
         }
         let host = authority.host().trim_matches(['[', ']']).to_owned();
-        let authorization = login.map(|login| basic(&percent_decoded(login)));
+        let authorization = login.map(|login| basic(&Vec::from_iter(percent_decode_str(login))));
         Ok(Self {
             url,
             host,
@@ -183,19 +184,6 @@ impl RegistryAddress {
             others: Vec::new(),
         })
     }
-}
-
-/// Decodes `%XX` escapes. A `%` without two hexadecimal digits after it stands for itself.
-fn percent_decoded(text: &str) -> Vec<u8> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let digits = part.get(..2).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
-        let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(escaped.unwrap_or(b'%'));
-        bytes.extend(part.bytes().skip(if escaped.is_some() { 2 } else { 0 }));
-    }
-    bytes
 }
 
 /// Prints only the URL, never the password.

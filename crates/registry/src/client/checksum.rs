@@ -10,7 +10,7 @@ use serde_json::Value;
 pub fn checksum_of_json(json: &Value) -> String {
     let mut md5 = Md5::new();
     add(&mut md5, json);
-    md5.finalize().iter().take(4).map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+    hex::encode(&md5.finalize()[..4])
 }
 
 fn add(md5: &mut Md5, json: &Value) {

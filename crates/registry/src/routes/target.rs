@@ -1,5 +1,7 @@
 //! Splits the path of a request into its context and its decoded segments.
 
+use percent_encoding::percent_decode_str;
+
 use crate::state::{Name, RegistryError};
 
 /// A decoded path. It is split before it is decoded, so a subject can have `%2F` in its name.
@@ -12,6 +14,7 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn parse(path: &str) -> Result<Self, RegistryError> {
+        let decode = |segment| Some(percent_decode_str(segment).decode_utf8().ok()?.into_owned());
         let segments = path.trim_matches('/').split_terminator('/').map(decode).collect::<Option<Vec<_>>>();
         let mut segments = segments.ok_or_else(|| RegistryError::new(400, "The path is not UTF-8"))?;
         let mut context = None;
@@ -25,25 +28,6 @@ impl Target {
     pub(super) fn segments(&self) -> Vec<&str> {
         self.segments.iter().map(String::as_str).collect()
     }
-}
-
-/// Decodes `%XX` escapes. A `%` without two hexadecimal digits after it stands for itself.
-fn decode(segment: &str) -> Option<String> {
-    let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
-    let mut bytes = Vec::with_capacity(segment.len());
-    let mut rest = segment.as_bytes();
-    while let [first, tail @ ..] = rest {
-        rest = tail;
-        if let (b'%', [high, low, after @ ..]) = (*first, tail)
-            && let (Some(high), Some(low)) = (digit(*high), digit(*low))
-        {
-            bytes.push(high * 16 + low);
-            rest = after;
-        } else {
-            bytes.push(*first);
-        }
-    }
-    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]

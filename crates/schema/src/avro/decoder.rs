@@ -247,10 +247,7 @@ fn logical_text(logical: Option<Logical>, bytes: &[u8]) -> Option<String> {
 fn text_or_hex(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.chars().any(char::is_control) && !text.starts_with("0x") => text.to_owned(),
-        _ => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            format!("0x{hex}")
-        }
+        _ => format!("0x{}", hex::encode(bytes)),
     }
 }
 

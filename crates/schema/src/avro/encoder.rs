@@ -330,9 +330,7 @@ fn raw_bytes(text: &str) -> Vec<u8> {
 
 /// Reads `0x` and pairs of hex digits.
 fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let pairs = text.strip_prefix("0x")?.as_bytes().chunks(2);
-    pairs.map(|pair| u8::try_from(digit(pair[0])? * 16 + digit(*pair.get(1)?)?).ok()).collect()
+    hex::decode(text.strip_prefix("0x")?).ok()
 }
 
 fn write_long(bytes: &mut Vec<u8>, number: i64) {

@@ -1,10 +1,10 @@
 //! Converts the values of Avro's dates, times, timestamps and durations to and from ISO text.
 
-use chrono::{DateTime, NaiveDateTime, NaiveTime};
+use jiff::{SignedDuration, Span, civil};
 
-use crate::iso::{self, Duration, IsoError, NANOS_PER_SECOND};
+use crate::iso::{self, EPOCH, IsoError};
 
-const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
+const NANOS_PER_DAY: i128 = SignedDuration::from_hours(24).as_nanos();
 
 /// A logical type whose number counts from midnight, or from the start of 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,12 +26,10 @@ pub(super) enum Unit {
 impl Time {
     pub(super) fn number(self, text: &str) -> Result<i64, IsoError> {
         let count = match self {
-            Self::Date => since_1970(iso::date(text)?.and_time(NaiveTime::MIN)) / NANOS_PER_DAY,
-            Self::OfDay(unit) => {
-                unit.count(since_1970(DateTime::UNIX_EPOCH.date_naive().and_time(iso::time_of_day(text)?)))?
-            }
-            Self::Instant(unit) => unit.count(since_1970(iso::instant(text)?))?,
-            Self::Local(unit) => unit.count(since_1970(iso::local(text)?))?,
+            Self::Date => iso::date(text)?.duration_since(EPOCH.date()).as_nanos() / NANOS_PER_DAY,
+            Self::OfDay(unit) => unit.count(iso::time_of_day(text)?.duration_since(civil::Time::MIN))?,
+            Self::Instant(unit) => unit.count(iso::instant(text)?)?,
+            Self::Local(unit) => unit.count(iso::local(text)?.duration_since(EPOCH))?,
         };
         i64::try_from(count).map_err(|_| IsoError::OutOfRange)
     }
@@ -43,12 +41,10 @@ impl Time {
                 Self::Date => NANOS_PER_DAY,
                 Self::OfDay(unit) | Self::Instant(unit) | Self::Local(unit) => unit.nanos(),
             };
-        let seconds = nanos.div_euclid(NANOS_PER_SECOND).try_into().ok()?;
-        let fraction = nanos.rem_euclid(NANOS_PER_SECOND).try_into().ok()?;
-        let time = DateTime::from_timestamp(seconds, fraction)?.naive_utc();
+        let time = EPOCH.checked_add(SignedDuration::try_from_nanos_i128(nanos)?).ok()?;
         match self {
             Self::Date => iso::date_text(time.date()),
-            Self::OfDay(_) => (0..NANOS_PER_DAY).contains(&nanos).then(|| time.time().to_string()),
+            Self::OfDay(_) => (0..NANOS_PER_DAY).contains(&nanos).then(|| iso::time_text(time.time())),
             Self::Instant(_) => iso::date_time_text(time, Some(0)),
             Self::Local(_) => iso::date_time_text(time, None),
         }
@@ -60,8 +56,9 @@ impl Unit {
         10_i128.pow(9 - self as u32)
     }
 
-    /// Converts nanoseconds to this unit, unless that would drop a digit other than 0.
-    fn count(self, nanos: i128) -> Result<i128, IsoError> {
+    /// Converts a duration to this unit, unless that would drop a digit other than 0.
+    fn count(self, duration: SignedDuration) -> Result<i128, IsoError> {
+        let nanos = duration.as_nanos();
         if nanos % self.nanos() != 0 {
             return Err(IsoError::TooPrecise { digits: self as u32 });
         }
@@ -69,16 +66,14 @@ impl Unit {
     }
 }
 
-fn since_1970(time: NaiveDateTime) -> i128 {
-    let time = time.and_utc();
-    i128::from(time.timestamp()) * NANOS_PER_SECOND + i128::from(time.timestamp_subsec_nanos())
-}
-
 /// Encodes a duration: the months, days and milliseconds, each in four bytes.
 pub(super) fn duration_bytes(text: &str) -> Result<Vec<u8>, IsoError> {
-    let Duration { months, days, nanos } = Duration::parse(text)?;
+    let span = iso::duration(text)?;
+    let months = 12 * i128::from(span.get_years()) + i128::from(span.get_months());
+    let days = 7 * i128::from(span.get_weeks()) + i128::from(span.get_days());
+    let time = span.years(0).months(0).weeks(0).days(0).try_into().map_err(|_| IsoError::OutOfRange)?;
     let mut bytes = Vec::new();
-    for part in [months, days, Unit::Millis.count(nanos)?] {
+    for part in [months, days, Unit::Millis.count(time)?] {
         bytes.extend(u32::try_from(part).map_err(|_| IsoError::OutOfRange)?.to_le_bytes());
     }
     Ok(bytes)
@@ -86,8 +81,9 @@ pub(super) fn duration_bytes(text: &str) -> Result<Vec<u8>, IsoError> {
 
 pub(super) fn duration_text(bytes: &[u8]) -> Option<String> {
     let parts: &[[u8; 4]; 3] = bytes.as_chunks().0.try_into().ok()?;
-    let [months, days, millis] = parts.map(|part| i128::from(u32::from_le_bytes(part)));
-    Some(Duration { months, days, nanos: millis * Unit::Millis.nanos() }.text())
+    let [months, days, millis] = parts.map(|part| i64::from(u32::from_le_bytes(part)));
+    let span = Span::new().hours(millis / 3_600_000).minutes(millis / 60_000 % 60);
+    Some(span.milliseconds(millis % 60_000).try_months(months).ok()?.try_days(days).ok()?.to_string())
 }
 
 #[cfg(test)]

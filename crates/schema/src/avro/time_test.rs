@@ -49,6 +49,30 @@ fn every_logical_type_of_time_has_a_text() {
 }
 
 #[test]
+fn durations_keep_months_and_days_apart() {
+    for (text, again) in [
+        ("P1Y2M3W4DT5H6M7.5S", "P14M25DT5H6M7.5S"),
+        ("P1M", "P1M"),
+        ("PT90M", "PT1H30M"),
+        ("PT1.5H", "PT1H30M"),
+        ("PT10S", "PT10S"),
+        ("PT0,001S", "PT0.001S"),
+        ("PT4294967.295S", "PT1193H2M47.295S"),
+        ("P0D", "PT0S"),
+    ] {
+        assert_eq!(printed(DURATION, &format!("\"{text}\""), Dates::Iso), format!("\"{again}\""));
+    }
+    for text in ["P", "PT", "P1DT", "P1S", "PT1D", "P1D1M", "PTS", "1D", "P99999999999D"] {
+        assert!(
+            encode(DURATION, &format!("\"{text}\"")).unwrap_err().contains("is not a duration"),
+            "{text}"
+        );
+    }
+    let aeons = r#"{"months":4294967295,"days":0,"millis":0}"#;
+    assert_eq!(printed(DURATION, aeons, Dates::Iso), aeons);
+}
+
+#[test]
 fn a_number_without_a_text_stays_a_number() {
     for (logical, number) in [
         ("date", "2932897"),
@@ -100,6 +124,7 @@ fn errors_name_the_field_and_the_fix() {
         (&schema("timestamp-nanos"), r#""2263-01-01T00:00Z""#, "is outside the range of the type"),
         (&schema("local-timestamp-micros"), r#""2026-01-31T12:30Z""#, "leave the zone out"),
         (DURATION, r#""-P1D""#, "is outside the range of the type"),
+        (DURATION, r#""-PT1H""#, "is outside the range of the type"),
         (DURATION, r#""P1M2DT3.004X""#, "is not a duration such as"),
         (DURATION, r#""1 day""#, "is not a duration such as"),
     ] {

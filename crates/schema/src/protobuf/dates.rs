@@ -3,11 +3,12 @@
 //! Protobuf's JSON has one strict spelling for a `Timestamp`, seconds for a `Duration`, and objects for the
 //! messages `Date`, `TimeOfDay` and `DateTime` of `google.type`.
 
-use chrono::{Datelike as _, NaiveDate, NaiveTime, Timelike as _};
+use jiff::SpanRelativeTo;
+use jiff::civil::{Date, Time};
 use prost_reflect::{Kind, MessageDescriptor};
 
 use crate::error::EncodeError;
-use crate::iso::{self, Dates, Duration, IsoError, NANOS_PER_SECOND};
+use crate::iso::{self, Dates, EPOCH, IsoError};
 use crate::json::{Json, Value};
 
 const DATE: &str = "google.type.Date";
@@ -97,22 +98,23 @@ fn read(name: &str, json: &Json) -> Result<Option<Value>, IsoError> {
     let Some(text) = json.as_str() else { return Ok(None) };
     Ok(Some(match name {
         "google.protobuf.Timestamp" => {
-            Value::String(iso::date_time_text(iso::instant(text)?, Some(0)).ok_or(IsoError::OutOfRange)?)
+            let in_utc = EPOCH.checked_add(iso::instant(text)?).map_err(|_| IsoError::OutOfRange)?;
+            Value::String(iso::date_time_text(in_utc, Some(0)).ok_or(IsoError::OutOfRange)?)
         }
         // Protobuf's own form is `1.5s`.
         "google.protobuf.Duration" if !text.ends_with('s') => {
-            let Duration { months, days, nanos } = Duration::parse(text)?;
-            if months != 0 {
-                return Err(IsoError::Months);
-            }
-            Value::String(format!("{}s", iso::seconds_text(days * 86_400 * NANOS_PER_SECOND + nanos)))
+            let duration = iso::duration(text)?.to_duration(SpanRelativeTo::days_are_24_hours());
+            let duration = duration.map_err(|_| IsoError::Months)?;
+            let sign = if duration.is_negative() { "-" } else { "" };
+            let length = duration.unsigned_abs();
+            Value::String(format!("{sign}{}.{:09}s", length.as_secs(), length.subsec_nanos()))
         }
         DATE => Value::Object(date_members(iso::date(text)?)),
         TIME_OF_DAY => Value::Object(time_members(iso::time_of_day(text)?)),
         DATE_TIME => {
             let (time, offset) = iso::date_time(text)?;
             let mut members = [date_members(time.date()), time_members(time.time())].concat();
-            let offset = offset.map(|seconds| Value::String(format!("{seconds}s")));
+            let offset = offset.map(|offset| Value::String(format!("{}s", offset.seconds())));
             members.extend(offset.map(|offset| ("utc_offset".to_owned(), offset.into())));
             Value::Object(members)
         }
@@ -120,15 +122,18 @@ fn read(name: &str, json: &Json) -> Result<Option<Value>, IsoError> {
     }))
 }
 
-fn date_members(date: NaiveDate) -> Vec<(String, Json)> {
-    members(DATE_FIELDS, [date.year().cast_unsigned(), date.month(), date.day()])
+fn date_members(date: Date) -> Vec<(String, Json)> {
+    members(DATE_FIELDS, [date.year().into(), date.month().into(), date.day().into()])
 }
 
-fn time_members(time: NaiveTime) -> Vec<(String, Json)> {
-    members(TIME_FIELDS, [time.hour(), time.minute(), time.second(), time.nanosecond()])
+fn time_members(time: Time) -> Vec<(String, Json)> {
+    members(
+        TIME_FIELDS,
+        [time.hour().into(), time.minute().into(), time.second().into(), time.subsec_nanosecond()],
+    )
 }
 
-fn members<const N: usize>(names: [&str; N], numbers: [u32; N]) -> Vec<(String, Json)> {
+fn members<const N: usize>(names: [&str; N], numbers: [i32; N]) -> Vec<(String, Json)> {
     let values = numbers.map(|number| Json::from(Value::Number(number.to_string())));
     names.map(str::to_owned).into_iter().zip(values).collect()
 }
@@ -136,24 +141,18 @@ fn members<const N: usize>(names: [&str; N], numbers: [u32; N]) -> Vec<(String, 
 /// Returns `None` unless a text can hold all of the object. It cannot hold a date without a year, or the name
 /// of a time zone.
 fn print(name: &str, json: &Json) -> Option<String> {
-    let number = |name| json.get(name)?.as_number()?.parse::<u32>().ok();
-    let date = || {
-        let [year, month, day] = DATE_FIELDS.map(number);
-        NaiveDate::from_ymd_opt(year.filter(|year| *year > 0)?.try_into().ok()?, month?, day?)
-    };
-    let time = || {
-        let [hours, minutes, seconds, nanos] = TIME_FIELDS.map(number);
-        // `chrono` would take more nanoseconds for a leap second.
-        let nanos = nanos.filter(|nanos| i128::from(*nanos) < NANOS_PER_SECOND);
-        NaiveTime::from_hms_nano_opt(hours?, minutes?, seconds?, nanos?)
-    };
+    let number = |name| json.get(name)?.as_number()?.parse::<i32>().ok();
+    let small = |name| i8::try_from(number(name)?).ok();
+    let year = || i16::try_from(number("year")?).ok().filter(|year| *year > 0);
+    let date = || Date::new(year()?, small("month")?, small("day")?).ok();
+    let time = || Time::new(small("hours")?, small("minutes")?, small("seconds")?, number("nanos")?).ok();
     match (name, json.as_object()?.len()) {
         (DATE, 3) => iso::date_text(date()?),
-        (TIME_OF_DAY, 4) => Some(time()?.to_string()),
-        (DATE_TIME, 7) => iso::date_time_text(date()?.and_time(time()?), None),
+        (TIME_OF_DAY, 4) => Some(iso::time_text(time()?)),
+        (DATE_TIME, 7) => iso::date_time_text(date()?.to_datetime(time()?), None),
         (DATE_TIME, 8) => {
             let offset = json.get("utc_offset")?.as_str()?.strip_suffix('s')?.parse().ok()?;
-            iso::date_time_text(date()?.and_time(time()?), Some(offset))
+            iso::date_time_text(date()?.to_datetime(time()?), Some(offset))
         }
         _ => None,
     }

@@ -188,12 +188,7 @@ fn issuer<'a>(
 }
 
 fn form_encoded(text: &str) -> String {
-    let encoded = text.bytes().map(|byte| match byte {
-        b' ' => "+".to_owned(),
-        _ if byte.is_ascii_alphanumeric() || b".-*_".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    });
-    encoded.collect()
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 impl Endpoint {

@@ -1,7 +1,5 @@
 //! From the subject of a certificate to the name of a user (`ssl.principal.mapping.rules`, KIP-371).
 
-use std::fmt::Write as _;
-
 use regex::Regex;
 use x509_parser::asn1_rs::{Tag, ToDer as _};
 use x509_parser::prelude::{AttributeTypeAndValue, X509Name};
@@ -31,7 +29,7 @@ pub(super) fn distinguished_name(name: &X509Name<'_>) -> String {
                     (Some(name), Some(value)) => format!("{name}={}", escaped(&value)),
                     _ => {
                         let value = attribute.attr_value().to_der_vec().unwrap_or_default();
-                        format!("{}=#{}", name.unwrap_or(&oid), hex(&value))
+                        format!("{}=#{}", name.unwrap_or(&oid), hex::encode(&value))
                     }
                 }
             });
@@ -57,15 +55,6 @@ pub(super) fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<St
         }
         _ => None,
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in bytes {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
 }
 
 /// Java also escapes `=` and `#` anywhere, which RFC 2253 does not demand.

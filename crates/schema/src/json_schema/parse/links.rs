@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use percent_encoding::percent_decode_str;
+
 use super::rules::wrong_form;
 use super::{Builder, Draft, uri};
 use crate::error::InvalidSchema;
@@ -157,13 +159,14 @@ impl<'a> Builder<'a> {
     fn dynamic_anchor(&self, link: Link<'a>) -> Option<String> {
         let (uri, fragment) = split_fragment(link.target.as_str().filter(|_| link.is_dynamic)?);
         let anchors = &self.resources[self.find_resource(uri, link.resource)?].dynamic_anchors;
-        Some(uri::percent_decoded(fragment)).filter(|anchor| anchors.contains_key(anchor.as_str()))
+        let anchor = percent_decode_str(fragment).decode_utf8_lossy();
+        anchors.contains_key(&*anchor).then(|| anchor.into_owned())
     }
 
     fn follow(&mut self, link: Link<'a>) -> Result<NodeId, InvalidSchema> {
         let text = link.target.as_str().unwrap_or_default();
         let (uri, fragment) = split_fragment(text);
-        let fragment = uri::percent_decoded(fragment);
+        let fragment = percent_decode_str(fragment).decode_utf8_lossy().into_owned();
         let unresolved = |builder: &Self, reason| {
             builder.locate(link.target.invalid(format!("$ref {} {reason}", shorten(text))), link.resource)
         };

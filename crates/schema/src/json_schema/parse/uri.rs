@@ -42,18 +42,6 @@ fn without_dots(path: &str) -> String {
     kept.join("/")
 }
 
-/// Replaces `%2F` and the like. A `%` that begins no escape stays.
-pub(super) fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let byte = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(byte.unwrap_or(b'%'));
-        bytes.extend(&part.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,6 +61,5 @@ mod tests {
         ] {
             assert_eq!(join(base, uri), joined);
         }
-        assert_eq!(percent_decoded("%C3%A9%25%é%"), "é%%é%");
     }
 }

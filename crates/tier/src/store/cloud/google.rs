@@ -3,7 +3,7 @@
 //! `object_store` has no workload identity federation, and asks the instance's metadata service only after it
 //! has searched the home directory. This file therefore fetches these two kinds of tokens itself.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +87,8 @@ impl Grant {
                     ("subject_token_type", "urn:ietf:params:oauth:token-type:jwt"),
                     ("subject_token", &read_secret(token_file)?),
                 ];
-                let form = fields.map(|(name, value)| format!("{name}={}", escaped(value.trim()))).join("&");
+                let fields = fields.map(|(name, value)| (name, value.trim()));
+                let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
                 Request::post(url)
                     .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
                     .body(form.into())
@@ -95,18 +96,6 @@ impl Grant {
         };
         request.map_err(|error| error.to_string())
     }
-}
-
-fn escaped(value: &str) -> String {
-    let mut text = String::new();
-    for byte in value.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
-            text.push(char::from(byte));
-        } else {
-            let _ = write!(text, "%{byte:02X}");
-        }
-    }
-    text
 }
 
 struct Tokens {
