@@ -1,4 +1,4 @@
-//! Durations in options and settings, for the command line and the console.
+//! Durations in options, for the command line and the console.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -9,8 +9,6 @@ pub use klamm_config::duration_millis as millis;
 pub const EXAMPLES: &str = "90s, 15m, 1h30m, 7d or PT1H30M";
 
 const SECOND: i64 = 1_000;
-const MINUTE: i64 = 60 * SECOND;
-const HOUR: i64 = 60 * MINUTE;
 
 /// Returns the parser for an option that counts in whole seconds. It takes a bare number as seconds.
 pub fn seconds<T>(range: RangeInclusive<T>) -> impl Fn(&str) -> Result<T, String> + Clone + use<T>
@@ -29,25 +27,6 @@ where
     }
 }
 
-/// The milliseconds in the unit of a setting, if its name ends with a unit of time.
-pub fn setting_unit(name: &str) -> Option<u64> {
-    let millis = match name.rsplit('.').next()? {
-        "ms" => 1,
-        "seconds" => SECOND,
-        "minutes" => MINUTE,
-        "hours" => HOUR,
-        _ => return None,
-    };
-    Some(millis.unsigned_abs())
-}
-
-/// Converts a duration such as `7d` to the unit of a setting, if it is a whole number of that unit.
-pub fn setting_value(name: &str, text: &str) -> Option<u64> {
-    let unit = setting_unit(name)?;
-    let millis = millis(text)?.unsigned_abs();
-    millis.is_multiple_of(unit).then_some(millis / unit)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,16 +37,6 @@ mod tests {
         assert_eq!([parse("120"), parse("2m"), parse("PT2M")], [Ok(120), Ok(120), Ok(120)]);
         for (wrong, reason) in [("0", "from 1"), ("1d", "to 65535"), ("1500ms", "whole"), ("soon", "15m")] {
             assert!(parse(wrong).unwrap_err().contains(reason), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn a_setting_gets_its_own_unit() {
-        assert_eq!(setting_value("retention.ms", "7d"), Some(604_800_000));
-        assert_eq!(setting_value("log.retention.hours", "7d"), Some(168));
-        for (name, text) in [("log.retention.hours", "90m"), ("retention.bytes", "7m"), ("retention.ms", "7")]
-        {
-            assert_eq!(setting_value(name, text), None, "{name}={text}");
         }
     }
 }

@@ -70,6 +70,7 @@ pub use connection::{Connection, PendingResponse};
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, Stall};
 pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, MemberOptions, Subscription};
+pub use klamm_config::units;
 pub use klamm_pb::controller::v1::{BlockedPartition, NodePlan, Plan, PlannedMove};
 pub use klamm_security::audit;
 pub use klamm_security::quota::{EntityType, QuotaEntity, QuotaKind, QuotaWindow, TokenBucket};

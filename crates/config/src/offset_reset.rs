@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jiff::{Span, SpanRelativeTo};
+
 /// Where a share group starts to read a partition for which it has no state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetReset {
@@ -22,34 +24,13 @@ impl OffsetReset {
     }
 }
 
-/// `PnDTnHnMn.nS`: every part may be missing, one must be there, and none is negative.
+/// Stored values must suit Kafka and every broker of the cluster, so jiff's other forms are refused.
 fn duration(text: &str) -> Option<Duration> {
-    const DAYS: &[(char, u32)] = &[('D', 86_400)];
-    const TIME: &[(char, u32)] = &[('H', 3_600), ('M', 60), ('S', 1)];
-    let rest = text.strip_prefix('P')?;
-    match rest.split_once('T') {
-        None => sum(rest, DAYS),
-        Some(("", time)) => sum(time, TIME),
-        Some((days, time)) => Some(sum(days, DAYS)?.saturating_add(sum(time, TIME)?)),
+    let is_known = |c: char| c.is_ascii_digit() || "PDTHMS".contains(c) || (c == '.' && text.ends_with('S'));
+    if !text.starts_with('P') || !text.chars().all(is_known) {
+        return None;
     }
-}
-
-/// Adds up at least one number. Each has a unit, in the order of `units`, which lists their seconds.
-fn sum(mut text: &str, units: &[(char, u32)]) -> Option<Duration> {
-    let mut total: Option<Duration> = None;
-    for &(unit, seconds) in units {
-        let Some((number, rest)) = text.split_once(unit) else { continue };
-        if !number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
-            return None;
-        }
-        let part = match unit {
-            'S' => Duration::try_from_secs_f64(number.parse().ok()?).unwrap_or(Duration::MAX),
-            _ => Duration::from_secs(seconds.into()) * number.parse::<u32>().ok()?,
-        };
-        total = Some(total.unwrap_or_default().saturating_add(part));
-        text = rest;
-    }
-    total.filter(|_| text.is_empty())
+    text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::table::elsewhere::{Elsewhere, elsewhere};
 use crate::table::nearest::nearest;
 use crate::table::synonyms::{Synonym, server_synonyms};
+use crate::text::units::plain_value;
 use crate::{FromValue, Key, Kind, Setting, Table, Treatment, Value, ValueError};
 
 /// The settings that a node was started with, on top of the defaults of the table.
@@ -76,11 +77,12 @@ impl Notice {
 }
 
 impl ServerSettings {
-    /// Validates and adds one setting. If a name is set twice, the last value applies.
+    /// Validates and adds one setting, which may have a unit. If a name is set twice, the last value applies.
     ///
     /// # Errors
     /// [`SettingError`]; the settings are then unchanged.
     pub fn set(&mut self, name: &str, value: &str) -> Result<Option<Notice>, SettingError> {
+        let value = &plain_value(name, value);
         let Some(setting) = Table::Server.find(name) else { return self.set_unknown(name, value) };
         check_written(setting, value)?;
         let parsed = setting.parse(value)?;
@@ -416,10 +418,15 @@ mod tests {
     }
 
     #[test]
-    fn a_number_with_a_unit_is_suggested_in_the_unit_of_the_setting() {
-        let error = ServerSettings::default().set("log.retention.ms", "7d").unwrap_err().to_string();
-        let expected = "log.retention.ms cannot be \"7d\": it must be at least 1, or -1, in milliseconds and without a \
-                        unit: 604800000";
+    fn a_value_with_a_unit_is_kept_as_a_plain_number() {
+        let mut settings = ServerSettings::default();
+        settings.set("log.retention.ms", "7d").unwrap();
+        assert_eq!(settings.given(keys::LOG_RETENTION_MS), Some("604800000"));
+        let error = settings.set("log.retention.ms", "6M").unwrap_err().to_string();
+        let expected = "log.retention.ms cannot be \"6M\": it must be at least 1, or -1, in milliseconds and without a unit";
         assert_eq!(error, expected);
+        // The API's values are stored as they come, and Kafka's tools read them.
+        let error = Table::Topic.find("retention.ms").unwrap().parse("7d").unwrap_err().to_string();
+        assert!(error.ends_with("without a unit: 604800000"), "{error}");
     }
 }

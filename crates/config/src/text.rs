@@ -5,4 +5,4 @@ pub(crate) mod encoding;
 pub(crate) mod environment;
 pub(crate) mod host_limits;
 pub(crate) mod properties;
-pub(crate) mod units;
+pub mod units;

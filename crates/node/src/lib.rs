@@ -33,7 +33,7 @@ mod tool_admin;
 mod watchdog;
 
 pub use error::{ConfigErrors, ForeignDirectories, NodeError};
-pub use klamm_config::keys;
+pub use klamm_config::{escape_value, keys, read_properties};
 pub use monitoring::admin_http::{AdminListener, NodeView};
 pub use monitoring::metrics::ToolView;
 pub use monitoring::telemetry::{LevelError, Levels, Telemetry};

@@ -2,6 +2,8 @@
 
 use std::io::{self, Write};
 
+pub use klamm_config::units::size_text as size;
+
 /// A table; the last column is not padded.
 #[derive(Debug)]
 pub struct Columns<const N: usize> {
@@ -51,15 +53,6 @@ pub(crate) fn ids<T: ToString>(ids: &[T]) -> String {
         return "-".to_owned();
     }
     ids.iter().map(T::to_string).collect::<Vec<_>>().join(",")
-}
-
-/// A number of bytes for people, such as `1.5 GiB`.
-pub fn size(bytes: u64) -> String {
-    let Some(power) = (1..=4).rev().find(|power| bytes >> (10 * power) > 0) else {
-        return format!("{bytes} B");
-    };
-    let tenths = (u128::from(bytes) * 10) >> (10 * power);
-    format!("{}.{} {}", tenths / 10, tenths % 10, ["KiB", "MiB", "GiB", "TiB"][power - 1])
 }
 
 /// The value's text; a hyphen for none.

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{env, fs, io};
 
+use klamm_config::Comments;
+
 use crate::exit::Failure;
 use crate::input::text_file;
 
@@ -42,7 +44,7 @@ impl Contexts {
     /// A file that cannot be read, or has a line that is not a context.
     pub(crate) fn load() -> Result<Self, Failure> {
         let Some(path) = path() else { return Ok(Self::default()) };
-        match text_file::read(&path).and_then(|text| Self::read(&text)) {
+        match text_file::read(&path, Comments::Hash).and_then(|text| Self::read(&text)) {
             Ok(contexts) => Ok(contexts),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(source) => Err(Failure::Contexts { path, source }),

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use klamm_client::{ClientOptions, ClientSecurity};
+use klamm_config::units::plain_value;
 use klamm_config::{Variable, read_variable};
 use klamm_security::settings::{ConfigProviders, Writers, read_property_file};
 
@@ -54,7 +55,7 @@ impl ClientProperties {
 
     /// Replaces a property. Kafka's clients ignore spaces around every value.
     pub(crate) fn set(&mut self, name: &str, value: &str) {
-        self.left.insert(name.to_owned(), value.trim().to_owned());
+        self.left.insert(name.to_owned(), plain_value(name, value.trim()));
     }
 
     /// Takes a property. An empty one is none.
@@ -195,6 +196,7 @@ mod tests {
             properties.unused().unwrap(),
             "these properties have no effect here: acsk, ssl.key.password"
         );
+        assert_eq!(read(b"linger.ms=2s").millis("linger.ms").unwrap(), Some(Duration::from_secs(2)));
         let rejected = read(b"request.timeout.ms=-1").connection(ClientOptions::default()).unwrap_err();
         assert!(rejected.message().contains("request.timeout.ms must be a whole number"), "{rejected}");
     }

@@ -1,4 +1,4 @@
-//! Durations as people type them, for the command line, the console and the hints of settings.
+//! Durations as people type them, for the command line, the console and settings.
 
 use jiff::{Span, SpanRelativeTo};
 

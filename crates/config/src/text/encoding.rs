@@ -1,100 +1,92 @@
-//! Decodes the text of a file in the encoding that the editor used.
+//! Decodes the text of a file: UTF-8, or UTF-16 if a byte-order mark says so.
 
-use std::borrow::Cow;
+use encoding_rs::UTF_8;
+use regex_lite::Regex;
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
-
-/// Bytes that are no text, or not in one encoding.
+/// A byte outside of comments that is not text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum EncodingError {
-    /// The file mixes UTF-8 and another encoding, so every choice would make some letters wrong.
-    #[error("line {line}: mixes UTF-8 with another encoding; save the file as UTF-8")]
-    Mixed {
-        /// The line of the first letter that is not in UTF-8, from 1.
-        line: usize,
-    },
-    /// The file is not text, but for example an archive.
-    #[error("is not a text file")]
-    NoText,
+#[error("line {line}: is not UTF-8 text; save the file as UTF-8")]
+pub struct EncodingError {
+    /// The line, from 1.
+    pub line: usize,
 }
 
-/// The text, without a byte-order mark: UTF-8, UTF-16 or, for bytes that are neither, the Latin letters of Windows
-/// (code page 1252, which has those of ISO 8859-1).
-pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
-    let marked = Encoding::for_bom(bytes);
-    let text = match marked {
-        Some((encoding, mark)) => bytes.get(mark..).and_then(|rest| strict(encoding, rest)),
-        None => match unmarked_utf_16(bytes) {
-            Some(encoding) => strict(encoding, bytes),
-            None => std::str::from_utf8(bytes).ok().map(Cow::Borrowed),
-        },
-    };
-    match text {
-        Some(text) if text.contains('\0') => Err(EncodingError::NoText),
-        Some(text) => Ok(text),
-        None if bytes.contains(&0) => Err(EncodingError::NoText),
-        None => {
-            let is_utf_8 = |chunk: std::str::Utf8Chunk<'_>| !chunk.valid().is_ascii();
-            if marked.is_some() || bytes.utf8_chunks().any(is_utf_8) {
-                return Err(EncodingError::Mixed { line: line_of_first_fault(bytes) });
-            }
-            strict(WINDOWS_1252, bytes).ok_or(EncodingError::NoText)
+/// The comments of a format. They have no effect, so their encoding does not matter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Comments {
+    None,
+    /// Lines that start with `#` or `!`, as in properties.
+    Hash,
+    /// `//` and `/* */`, as in JAAS files and schemas.
+    Slashes,
+}
+
+impl Comments {
+    /// Matches the comments, and captures the other parts of a text.
+    fn pattern(self) -> &'static str {
+        match self {
+            Self::None => "(.+)",
+            Self::Hash => r"[ \t]*[#!][^\r\n]*|((?:\\\r\n|\\(?s:.)|[^\r\n])+)",
+            Self::Slashes => r#"//[^\r\n]*|/\*(?s:.*?)\*/|("(?:\\.|[^"])*"|'(?:\\.|[^'])*'|[^\s=;,{}"]+|.)"#,
         }
     }
 }
 
-fn strict<'a>(encoding: &'static Encoding, bytes: &'a [u8]) -> Option<Cow<'a, str>> {
-    encoding.decode_without_bom_handling_and_without_replacement(bytes)
-}
-
-/// For ASCII letters in UTF-16, every second byte is zero.
-fn unmarked_utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
-    let zeros = |at: usize| bytes.iter().skip(at).step_by(2).filter(|byte| **byte == 0).count();
-    match (zeros(0), zeros(1)) {
-        (0, second) if 4 * second >= bytes.len() && second > 0 => Some(UTF_16LE),
-        (first, 0) if 4 * first >= bytes.len() && first > 0 => Some(UTF_16BE),
-        _ => None,
+/// The text, without a byte-order mark.
+pub fn decode_text(bytes: &[u8], comments: Comments) -> Result<String, EncodingError> {
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    // Zeros are valid UTF-8, but they mean a binary file, or UTF-16 without a byte-order mark.
+    let mut fault = text.find('\0');
+    if is_malformed && fault.is_none() {
+        let parts = Regex::new(comments.pattern()).expect("the patterns are valid");
+        let mut values = parts.captures_iter(&text).filter_map(|part| part.get(1));
+        fault = values.find_map(|value| Some(value.start() + value.as_str().find('\u{fffd}')?));
     }
-}
-
-fn line_of_first_fault(bytes: &[u8]) -> usize {
-    let sound = std::str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len);
-    1 + bytes.iter().take(sound).filter(|byte| **byte == b'\n').count()
+    match fault {
+        Some(at) => Err(EncodingError { line: 1 + text[..at].matches('\n').count() }),
+        None => Ok(text.into_owned()),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const TEXT: &str = "# Größe – 1\nnode.id=1\n";
+    const TEXT: &str = "# Größe – 1\nrack=\u{fffd}\n";
 
     fn utf_16(to_bytes: fn(u16) -> [u8; 2], text: &str) -> Vec<u8> {
         text.encode_utf16().flat_map(to_bytes).collect()
     }
 
     #[test]
-    fn a_file_is_read_as_it_was_saved() {
+    fn a_byte_order_mark_names_the_encoding() {
         let marked = format!("\u{feff}{TEXT}");
-        let (latin, _, _) = WINDOWS_1252.encode(TEXT);
         for (how, bytes) in [
             ("UTF-8", TEXT.as_bytes().to_vec()),
             ("UTF-8 with a mark", marked.clone().into_bytes()),
-            ("UTF-16LE with a mark", utf_16(u16::to_le_bytes, &marked)),
-            ("UTF-16BE with a mark", utf_16(u16::to_be_bytes, &marked)),
-            ("UTF-16LE", utf_16(u16::to_le_bytes, TEXT)),
-            ("UTF-16BE", utf_16(u16::to_be_bytes, TEXT)),
-            ("Windows-1252", latin.into_owned()),
+            ("UTF-16LE", utf_16(u16::to_le_bytes, &marked)),
+            ("UTF-16BE", utf_16(u16::to_be_bytes, &marked)),
         ] {
-            assert_eq!(decode_text(&bytes).unwrap(), TEXT, "{how}");
+            assert_eq!(decode_text(&bytes, Comments::None).unwrap(), TEXT, "{how}");
         }
-        assert_eq!(decode_text(b"").unwrap(), "");
+        assert_eq!(decode_text(b"", Comments::None).unwrap(), "");
     }
 
     #[test]
-    fn what_is_ambiguous_or_no_text_is_refused() {
-        let mixed = [b"# Gr\xc3\xb6\xc3\x9fe\nbroker.rack=".as_slice(), b"Z\xfcrich\n"].concat();
-        assert_eq!(decode_text(&mixed), Err(EncodingError::Mixed { line: 2 }));
-        assert_eq!(decode_text(b"PK\x03\x04\x00\x00\x08\x00\xff"), Err(EncodingError::NoText));
-        assert_eq!(decode_text(b"a=1\0\n"), Err(EncodingError::NoText));
+    fn only_a_comment_may_have_another_encoding() {
+        for (comments, bytes, line) in [
+            (Comments::Hash, &b"# Z\xfcrich \\\na=1\r\n ! \xfc"[..], None),
+            (Comments::Hash, b"# \xfc\na=1 # \xfc", Some(2)),
+            (Comments::Hash, b"a=1\\\r\n#\xfc", Some(2)),
+            (Comments::Hash, b"a=1\\\\\n#\xfc", None),
+            (Comments::Slashes, b"a=\"\\\"\"; // \xfc\n/* it's\n\xfc */ b;", None),
+            (Comments::Slashes, b"// \xfc\na=\"b //\xfc\"", Some(2)),
+            (Comments::Slashes, b"a=b//\xfc", Some(1)),
+            (Comments::None, b"a\n\n# \xfc", Some(3)),
+            (Comments::Hash, b"PK\x03\x04\x00\x00\x08\x00\xff", Some(1)),
+            (Comments::Hash, &utf_16(u16::to_le_bytes, TEXT), Some(1)),
+        ] {
+            assert_eq!(decode_text(bytes, comments).err().map(|error| error.line), line, "{bytes:?}");
+        }
     }
 }

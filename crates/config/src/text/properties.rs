@@ -82,30 +82,39 @@ pub fn unescape_value(text: &str) -> Option<String> {
 }
 
 fn unescape(text: &str, line: usize) -> Result<String, PropertiesError> {
-    let mut unescaped = String::with_capacity(text.len());
+    let bad_escape = PropertiesError::BadEscape { line };
+    // Java's escapes are UTF-16, so some characters take two.
+    let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        if c != '\\' {
-            unescaped.push(c);
-            continue;
+    while let Some(mut c) = chars.next() {
+        if c == '\\' {
+            c = match chars.next() {
+                Some('t') => '\t',
+                Some('n') => '\n',
+                Some('r') => '\r',
+                Some('f') => '\u{c}',
+                Some('u') => {
+                    let unit = hex::FromHex::from_hex(chars.by_ref().take(4).collect::<String>());
+                    units.push(u16::from_be_bytes(unit.map_err(|_| bad_escape)?));
+                    continue;
+                }
+                Some(other) => other,
+                None => break,
+            };
         }
-        match chars.next() {
-            Some('t') => unescaped.push('\t'),
-            Some('n') => unescaped.push('\n'),
-            Some('r') => unescaped.push('\r'),
-            Some('f') => unescaped.push('\u{c}'),
-            Some('u') => {
-                let digits: String = chars.by_ref().take(4).collect();
-                let is_hex = digits.len() == 4 && digits.bytes().all(|b| b.is_ascii_hexdigit());
-                let code = u32::from_str_radix(&digits, 16).ok().filter(|_| is_hex);
-                let character = code.and_then(char::from_u32);
-                unescaped.push(character.ok_or(PropertiesError::BadEscape { line })?);
-            }
-            Some(other) => unescaped.push(other),
-            None => {}
-        }
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
     }
-    Ok(unescaped)
+    String::from_utf16(&units).map_err(|_| bad_escape)
+}
+
+/// Any text as the value of a property. It is ASCII, which Java reads in the same way.
+pub fn escape_value(text: &str) -> String {
+    let escape = |(at, unit): (usize, u16)| match u8::try_from(unit) {
+        Ok(b'\\') => r"\\".to_owned(),
+        Ok(byte @ b' '..=b'~') if byte != b' ' || at > 0 => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04X}"),
+    };
+    text.encode_utf16().enumerate().map(escape).collect()
 }
 
 #[cfg(test)]
@@ -162,5 +171,13 @@ mod tests {
             assert!(matches!(read_properties(bad), Err(PropertiesError::BadEscape { .. })), "{bad}");
         }
         assert_eq!(read_properties("b=1\n=a"), Err(PropertiesError::NoName { line: 2 }));
+    }
+
+    #[test]
+    fn what_is_escaped_is_read_as_the_same_text() {
+        for text in ["", " a b ", "=a\\b:#c!", "a\nb=\\", "Größe 🦀", "\\u0041"] {
+            assert_eq!(read(&format!("a={}", escape_value(text))), [one("a", text, 1)]);
+        }
+        assert_eq!(escape_value("ö=🦀"), "\\u00F6=\\uD83E\\uDD80");
     }
 }

@@ -2,7 +2,8 @@
 
 use std::sync::LazyLock;
 
-use klamm_client::duration::{millis, setting_unit, setting_value};
+use klamm_client::duration::millis;
+use klamm_client::units::{is_size, plain_value, time_unit};
 use regex::Regex;
 
 use crate::failure::Failure;
@@ -17,8 +18,7 @@ const SIZE_UNITS: [(&str, u64); 4] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB"
 /// pages show them in place of the number.
 pub(crate) fn meaning(name: &str, value: &str) -> Option<String> {
     let number: i64 = value.parse().ok()?;
-    let is_count_limit =
-        name.contains("max") && number == i64::from(i32::MAX) && setting_unit(name).is_none();
+    let is_count_limit = name.contains("max") && number == i64::from(i32::MAX) && time_unit(name).is_none();
     let is_retention = name.contains("retention.") && !name.contains("delete.");
     match number {
         i64::MAX => return Some("no limit".to_owned()),
@@ -33,8 +33,8 @@ pub(crate) fn meaning(name: &str, value: &str) -> Option<String> {
     if name.ends_with("bytes.per.second") || name.ends_with("throttled.rate") {
         return Some(format!("{} a second", size(number)));
     }
-    match setting_unit(name) {
-        Some(unit) => duration(number.checked_mul(unit)?),
+    match time_unit(name) {
+        Some((_, unit)) => duration(number.checked_mul(unit)?),
         None => is_size(name).then(|| size(number)),
     }
 }
@@ -44,20 +44,17 @@ pub(crate) fn in_words(name: &str, value: &str) -> String {
     meaning(name, value).map_or_else(|| value.to_owned(), |words| format!("{words} ({value})"))
 }
 
-/// The value to set for what the user has typed: a duration such as `7d` becomes a number in the setting's unit.
+/// The value to set for what the user has typed: `7d` or `1 GiB` becomes a number in the setting's unit.
 pub(crate) fn typed_value(name: &str, typed: &str) -> Result<String, Failure> {
-    if setting_unit(name).is_none() || !typed.contains(char::is_alphabetic) {
-        return Ok(typed.to_owned());
+    let value = plain_value(name, typed);
+    if time_unit(name).is_none() || !value.contains(char::is_alphabetic) {
+        return Ok(value);
     }
-    let problem = || match millis(typed) {
+    let problem = match millis(typed) {
         Some(_) => format!("{typed} is no whole number in the unit of {name}"),
         None => format!("write {name} as a number, or as a duration in ms, s, m, h or d, such as 7d"),
     };
-    setting_value(name, typed).map(|value| value.to_string()).ok_or_else(|| Failure::form("Value", problem()))
-}
-
-fn is_size(name: &str) -> bool {
-    name.ends_with("bytes") || name.ends_with("buffer.size") || name.contains(".bytes.between.")
+    Err(Failure::form("Value", problem))
 }
 
 fn duration(millis: u64) -> Option<String> {

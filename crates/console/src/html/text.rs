@@ -4,6 +4,8 @@ use std::fmt::{self, Write};
 
 use askama::filters::Escaper;
 use klamm_client::time::in_utc;
+pub(crate) use klamm_client::units::size_text as bytes;
+pub(crate) use klamm_registry::client::encoded as urlencoded;
 use klamm_types::Timestamp;
 
 /// Escapes markup, and draws control and direction characters as codes, so that a name cannot pose as another one.
@@ -65,22 +67,6 @@ pub(crate) fn counted(number: impl TryInto<i128>, noun: &str) -> String {
     format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
 }
 
-/// A size with three digits: `20.0 KiB`.
-pub(crate) fn bytes(size: u64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    if size < 1024 {
-        return format!("{size} B");
-    }
-    let mut scaled = size as f64 / 1024.0;
-    let mut unit = 0;
-    while scaled >= 999.5 && unit + 1 < UNITS.len() {
-        scaled /= 1024.0;
-        unit += 1;
-    }
-    let digits = if scaled < 99.95 { 1 } else { 0 };
-    format!("{scaled:.digits$} {}", UNITS[unit])
-}
-
 /// A time in UTC, to the millisecond; -1, which means none, and a value that is out of range are shown as a number.
 pub(crate) fn time(at: Timestamp) -> String {
     match in_utc(at) {
@@ -120,15 +106,6 @@ pub(crate) fn code_parts(text: &str) -> Vec<(&str, bool)> {
     text.split('`').zip([false, true].into_iter().cycle()).collect()
 }
 
-/// Every byte as `%XX`, except letters, digits, hyphens and underscores.
-pub(crate) fn urlencoded(text: &str) -> String {
-    let byte = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(byte).collect()
-}
-
 /// The current time by the local clock.
 #[expect(clippy::disallowed_methods, reason = "the console shows how old things are")]
 pub(crate) fn now() -> Timestamp {
@@ -153,7 +130,6 @@ mod tests {
             [count(0), count(-999), count(1_204), count(u64::MAX)],
             ["0", "-999", "1,204", "18,446,744,073,709,551,615"]
         );
-        assert_eq!([bytes(1023), bytes(20 << 10), bytes(1 << 20)], ["1023 B", "20.0 KiB", "1.0 MiB"]);
         assert_eq!([span(8_400), span(11_400_000)], ["8 s", "3 h 10 min"]);
     }
 

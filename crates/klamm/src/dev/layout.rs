@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use klamm_node::{CheckedSettings, Sources};
+use klamm_node::{CheckedSettings, Sources, escape_value};
 
 use super::containers;
 use super::error::{LayoutError, failed, wrong_settings};
@@ -210,7 +210,7 @@ impl Layout {
             ("klamm.cluster.id", self.cluster_id.clone()),
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("controller.quorum.voters", voters.join(",")),
-            ("log.dirs", escaped(&dir.to_string_lossy())),
+            ("log.dirs", escape_value(&dir.to_string_lossy())),
             ("klamm.admin.listener", format!("127.0.0.1:{}", node.admin_port)),
             ("default.replication.factor", replicas.to_string()),
             ("min.insync.replicas", if replicas > 2 { "2" } else { "1" }.to_owned()),
@@ -219,7 +219,7 @@ impl Layout {
         let registry =
             node.registry_port.map(|port| ("klamm.registry.listener", format!("127.0.0.1:{port}")));
         let store =
-            self.store().map(|dir| ("klamm.remote.url", escaped(&format!("file://{}", dir.display()))));
+            self.store().map(|dir| ("klamm.remote.url", escape_value(&format!("file://{}", dir.display()))));
         let sets_timers = self.more_settings.iter().any(|text| TIMER_SETTINGS.contains(&name_of(text)));
         let timers =
             SLOW_TIMERS.iter().filter(|_| !sets_timers).map(|&(name, value)| (name, value.to_owned()));
@@ -230,7 +230,7 @@ impl Layout {
             let _ = writeln!(text, "{name}={value}");
         }
         for setting in &self.more_settings {
-            let _ = writeln!(text, "{}", escaped(setting));
+            let _ = writeln!(text, "{}", escape_value(setting.trim_start()));
         }
         text
     }
@@ -314,11 +314,6 @@ fn make_private(dir: &Path) -> Result<(), LayoutError> {
 
 fn name_of(setting: &str) -> &str {
     setting.split('=').next().unwrap_or_default().trim()
-}
-
-/// A backslash has a meaning of its own in properties.
-fn escaped(text: &str) -> String {
-    text.replace('\\', "\\\\")
 }
 
 #[cfg(test)]

@@ -40,10 +40,8 @@ impl Saved {
             what: what.to_owned(),
             dir: dir.to_owned(),
         };
-        let value = |name: &str| {
-            let mut pairs = text.lines().filter_map(|line| line.split_once('='));
-            pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
-        };
+        let properties = klamm_node::read_properties(&text).unwrap_or_default();
+        let value = |name: &str| Some(properties.iter().find(|one| one.name == name)?.value.trim());
         let ports = |name: &str, text: &str| {
             let ports: Option<Vec<u16>> = text.split(',').map(|port| port.trim().parse().ok()).collect();
             ports.ok_or_else(|| damaged(&format!("{name} as numbers")))

@@ -453,7 +453,7 @@ mod tests {
 
     #[test]
     fn errors_come_in_the_order_of_lines() {
-        let file = file("num.partitions=none\nbroker.rack=r\nlog.retention.ms=7d\nadvertised.listners=x\n");
+        let file = file("num.partitions=none\nbroker.rack=r\nlog.retention.ms=6M\nadvertised.listners=x\n");
         let variables = pairs([("KAFKA_NODE_ID", "x"), ("KAFKA_LOG_DIRS", "${X}")]);
         let overrides = vec!["compression.type=rar".to_owned()];
         let sources =
@@ -563,7 +563,7 @@ mod tests {
     fn a_file_is_read_as_editors_save_it() {
         let clean = "# Größe\nnode.id=5\nbroker.rack=Zürich\n";
         let utf_16: Vec<u8> = format!("\u{feff}{clean}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let latin: Vec<u8> = clean.chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect();
+        let latin = b"# Gr\xf6\xdfe\nnode.id=5\nbroker.rack=Z\\u00fcrich\n".to_vec();
         for bytes in [
             clean.as_bytes().to_vec(),
             format!("\u{feff}{clean}").into_bytes(),

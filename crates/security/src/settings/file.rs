@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use klamm_config::{EncodingError, PropertiesError, Property, decode_text, read_properties};
+use klamm_config::{Comments, EncodingError, PropertiesError, Property, decode_text, read_properties};
 
 use crate::jaas::{self, JaasError, JaasModule};
 
@@ -22,7 +22,6 @@ pub enum FileError {
     TooLong { path: PathBuf, bytes: u64 },
     #[error("{path} can be written by anybody; run: chmod o-w {path}", path = path.display())]
     WritableByAll { path: PathBuf },
-    /// The file is not text, or mixes encodings.
     #[error("{} {source}", path.display())]
     Encoding { path: PathBuf, source: EncodingError },
     /// The file is not in the properties format.
@@ -40,8 +39,12 @@ pub enum Writers {
     Any,
 }
 
-/// The text of a file, in the encoding that its editor used.
+/// The text of a file that has no comments.
 pub fn read_text(path: &Path, writers: Writers) -> Result<String, FileError> {
+    read(path, writers, Comments::None)
+}
+
+fn read(path: &Path, writers: Writers, comments: Comments) -> Result<String, FileError> {
     let unreadable = |source| FileError::Read { path: path.to_owned(), source };
     let metadata = std::fs::metadata(path).map_err(unreadable)?;
     if metadata.is_dir() {
@@ -60,20 +63,19 @@ pub fn read_text(path: &Path, writers: Writers) -> Result<String, FileError> {
     if length > FILE_BYTES_MAX {
         return Err(FileError::TooLong { path: path.to_owned(), bytes: length });
     }
-    let text = decode_text(&bytes).map_err(|source| FileError::Encoding { path: path.to_owned(), source })?;
-    Ok(text.into_owned())
+    decode_text(&bytes, comments).map_err(|source| FileError::Encoding { path: path.to_owned(), source })
 }
 
 /// The properties of a file, in its order.
 pub fn read_property_file(path: &Path, writers: Writers) -> Result<Vec<Property>, FileError> {
-    read_properties(&read_text(path, writers)?)
+    read_properties(&read(path, writers, Comments::Hash)?)
         .map_err(|source| FileError::Format { path: path.to_owned(), source })
 }
 
 /// Reads the sections of a JAAS file.
 pub fn read_jaas_file(path: &Path) -> Result<BTreeMap<String, Vec<JaasModule>>, FileError> {
     // Lines of old Macs end in a carriage return, and so do their comments.
-    let text = read_text(path, Writers::Any)?.replace('\r', "\n");
+    let text = read(path, Writers::Any, Comments::Slashes)?.replace('\r', "\n");
     jaas::parse_file(&text).map_err(|source| FileError::Jaas { path: path.to_owned(), source })
 }
 

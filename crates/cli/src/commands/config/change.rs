@@ -2,7 +2,8 @@
 
 use std::io::{self, Write};
 
-use klamm_client::{Admin, ClientError, ConfigOperation, ConfigResource, duration, loss};
+use klamm_client::{Admin, ClientError, ConfigOperation, ConfigResource, loss};
+use klamm_config::units::plain_value;
 use serde::Serialize;
 
 use super::resource::rejected;
@@ -24,18 +25,13 @@ pub(crate) fn operation(text: &str) -> Result<Operation, &'static str> {
     } else if let Some(name) = name.strip_suffix('-') {
         (name, ConfigOperation::Subtract(value))
     } else {
-        (name, ConfigOperation::Set(in_unit_of(name.trim(), value)))
+        (name, ConfigOperation::Set(plain_value(name.trim(), &value)))
     };
     if name.trim().is_empty() {
         Err("not of the form NAME=VALUE")
     } else {
         Ok((name.trim().to_owned(), operation))
     }
-}
-
-/// Converts a duration such as `7d` to the setting's unit. Any other value is for the broker to check.
-pub(crate) fn in_unit_of(name: &str, value: String) -> String {
-    duration::setting_value(name, &value).map_or(value, |number| number.to_string())
 }
 
 /// The options of a command that [`apply`] needs.

@@ -59,11 +59,9 @@ struct ProgressRow {
 }
 
 fn rate(text: &str) -> Result<u64, &'static str> {
-    let digits = text.trim_end_matches(char::is_alphabetic);
-    let power = ["", "K", "M", "G"].iter().position(|unit| text[digits.len()..].eq_ignore_ascii_case(unit));
-    let bytes =
-        digits.parse::<u64>().ok().zip(power).and_then(|(count, power)| count.checked_mul(1 << (10 * power)));
-    bytes.filter(|bytes| *bytes >= 1 << 10).ok_or("write at least 1K, as in 500000 or 20M")
+    klamm_config::units::size_bytes(text)
+        .filter(|bytes| *bytes >= 1 << 10)
+        .ok_or("write at least 1K, as in 500000 or 20M")
 }
 
 pub(super) async fn run(args: &RunArgs, monitor: Monitor, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -182,6 +180,6 @@ mod tests {
     #[test]
     fn a_rate_has_an_optional_unit() {
         assert_eq!(["2000", "20M", "1g"].map(|text| rate(text).unwrap()), [2_000, 20 << 20, 1 << 30]);
-        assert!(["", "0", "20", "M", "2T", "1.5M", "99999999999G"].iter().all(|text| rate(text).is_err()));
+        assert!(["", "0", "20", "M", "2X", "1.5M", "99999999999G"].iter().all(|text| rate(text).is_err()));
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use klamm_config::Comments;
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 
@@ -65,7 +66,7 @@ struct PlannedPartition {
 
 fn read_plan(path: &Path) -> Result<Vec<Assignment>, Failure> {
     let read = || -> io::Result<Vec<Assignment>> {
-        let plan: Plan = serde_json::from_str(&text_file::read(path)?)?;
+        let plan: Plan = serde_json::from_str(&text_file::read(path, Comments::None)?)?;
         if plan.partitions.iter().filter_map(|one| one.log_dirs.as_array()).flatten().any(|dir| dir != "any")
         {
             warn_unused("log_dirs", "brokers choose the directory; `klamm partition move-dir` changes it");

@@ -42,9 +42,9 @@ impl FileArgs {
     /// `-` is standard input.
     pub(super) fn read(&self, path: &Path) -> Result<SchemaFile, Failure> {
         let text = if path == Path::new("-") {
-            text_file::read_at_most(io::stdin(), FILE_BYTES_MAX).map_err(Failure::Input)?
+            text_file::read_schema(io::stdin(), FILE_BYTES_MAX).map_err(Failure::Input)?
         } else {
-            let text = File::open(path).and_then(|file| text_file::read_at_most(file, FILE_BYTES_MAX));
+            let text = File::open(path).and_then(|file| text_file::read_schema(file, FILE_BYTES_MAX));
             text.map_err(|source| Failure::File { path: path.to_owned(), source })?
         };
         let text = text.ok_or_else(|| Failure::Impossible {

@@ -3,11 +3,11 @@
 use std::io::Write;
 
 use klamm_client::NewTopic;
+use klamm_config::units::plain_value;
 use klamm_protocol::ErrorCode;
 use serde::Serialize;
 
 use super::{complain, say};
-use crate::commands::config::change::in_unit_of;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
@@ -25,7 +25,7 @@ pub struct CreateArgs {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A topic setting, such as retention.ms=7d; may be repeated.
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting_with_duration)]
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting_with_unit)]
     config: Vec<(String, String)>,
     /// Do not fail if a topic already exists.
     #[arg(long)]
@@ -58,9 +58,9 @@ pub(crate) fn setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
-fn setting_with_duration(text: &str) -> Result<(String, String), String> {
+fn setting_with_unit(text: &str) -> Result<(String, String), String> {
     let (name, value) = setting(text)?;
-    let value = in_unit_of(&name, value);
+    let value = plain_value(&name, &value);
     Ok((name, value))
 }
 

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use csv::{ReaderBuilder, StringRecord, Trim};
+use klamm_config::Comments;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
 use crate::input::text_file;
@@ -20,7 +21,7 @@ impl OffsetsFile {
     /// Reads the whole file, which must have offsets for one of `groups`.
     pub(super) fn read(path: &Path, groups: &[String]) -> Result<Self, Ended> {
         let in_file = |problem: String| Ended::err(format!("{}: {problem}", path.display()));
-        let text = text_file::read(path).map_err(|error| in_file(error.to_string()))?;
+        let text = text_file::read(path, Comments::None).map_err(|error| in_file(error.to_string()))?;
         let file = Self::parse(&text).map_err(in_file)?;
         for warning in file.check_groups(groups).map_err(in_file)? {
             warn(&format!("WARN: {}: {warning}", path.display()));
@@ -33,15 +34,19 @@ impl OffsetsFile {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
+        // Spreadsheets also separate by semicolons or tabs. A file in Kafka's format always has a comma.
+        let delimiter = b",;\t".iter().find(|delimiter| text.as_bytes().contains(delimiter));
         let mut reader = ReaderBuilder::new()
+            .delimiter(*delimiter.unwrap_or(&b','))
             .has_headers(false)
             .flexible(true)
             .trim(Trim::All)
             .from_reader(text.as_bytes());
         let mut file = Self::default();
         for row in reader.records() {
-            let row = row.map_err(|error| error.to_string())?;
-            if !row.iter().all(str::is_empty) {
+            let mut row = row.map_err(|error| error.to_string())?;
+            row.truncate(row.len() - row.iter().rev().take_while(|field| field.is_empty()).count());
+            if !row.is_empty() {
                 file.add(&row).map_err(|problem| format!("line {}: {problem}", line_of(&row, text)))?;
             }
         }
@@ -125,9 +130,13 @@ mod tests {
 
     #[test]
     fn files_are_read_as_people_save_them() {
-        for text in
-            ["\"orders\", 0 ,4\n\n,,\norders,1,7\norders,1,7\n", "a,orders,0,4\nb,orders,1,9\na,orders,1,7"]
-        {
+        for text in [
+            "\"orders\", 0 ,4\n\n,,\norders,1,7\norders,1,7\n",
+            "a,orders,0,4\nb,orders,1,9\na,orders,1,7",
+            "orders;0;4;\norders;1;7;",
+            "a\torders\t0\t4\na\torders\t1\t7",
+            "a;b,orders,0,9\na,orders,0,4,,\na,orders,1,7",
+        ] {
             assert_eq!(offsets(text, "a").unwrap(), "orders-0:4 orders-1:7", "{text}");
         }
     }
@@ -143,7 +152,8 @@ mod tests {
             ("orders,0,1.200", "the offset \"1.200\""),
             ("orders,0,-1", "the offset \"-1\""),
             ("topic,partition,offset", "the partition \"partition\""),
-            ("orders;0;1", "write topic,partition,offset"),
+            ("orders;0;1,200", "write topic,partition,offset"),
+            ("orders,0,", "write topic,partition,offset"),
             ("a b,0,1", "not a topic name"),
             ("\n", "no offsets"),
         ] {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use klamm_config::{escape_value as escape, read_properties};
 use klamm_types::{BrokerId, QuorumId};
 use uuid::Uuid;
 
@@ -39,15 +40,14 @@ impl MetaProperties {
             path: path.clone(),
             reason: format!("{what} is missing or wrong"),
         };
-        let property = |name: &str| {
-            let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-            let mut pairs = lines.filter_map(|line| line.split_once('='));
-            pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
-        };
+        let properties = read_properties(&text);
+        let properties = properties
+            .map_err(|error| LogError::Damaged { path: path.clone(), reason: error.to_string() })?;
+        let property = |name: &str| Some(properties.iter().find(|one| one.name == name)?.value.trim());
         if property("version") != Some("1") {
             return Err(damaged("version (1)"));
         }
-        let cluster_id = property("cluster.id").and_then(unescape).ok_or_else(|| damaged("cluster.id"))?;
+        let cluster_id = property("cluster.id").ok_or_else(|| damaged("cluster.id"))?.to_owned();
         let node_id = property("node.id").and_then(|id| id.parse().ok()).ok_or_else(|| damaged("node.id"))?;
         let directory_id =
             property("directory.id").and_then(parse_id).ok_or_else(|| damaged("directory.id"))?;
@@ -88,45 +88,6 @@ pub(super) fn parse_id(text: &str) -> Option<Uuid> {
     Some(Uuid::from_bytes(id.0))
 }
 
-/// Any text as the value of a property: as Java writes it, so that Kafka's tools read the same.
-fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for (at, c) in text.char_indices() {
-        match c {
-            '\\' | '=' | ':' | '#' | '!' => escaped.extend(['\\', c]),
-            ' ' if at == 0 => escaped.push_str("\\ "),
-            ' '..='~' => escaped.push(c),
-            _ => {
-                let mut units = [0; 2];
-                let units = c.encode_utf16(&mut units);
-                units.iter().for_each(|unit| escaped.push_str(&format!("\\u{unit:04X}")));
-            }
-        }
-    }
-    escaped
-}
-
-/// `None` if an escape names no character.
-fn unescape(text: &str) -> Option<String> {
-    let mut units = Vec::with_capacity(text.len());
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        let unit = match c {
-            '\\' => match chars.next()? {
-                'u' => {
-                    let digits: String = chars.by_ref().take(4).collect();
-                    units.push(u16::from_str_radix(&digits, 16).ok()?);
-                    continue;
-                }
-                other => other,
-            },
-            other => other,
-        };
-        units.extend_from_slice(unit.encode_utf16(&mut [0; 2]));
-    }
-    String::from_utf16(&units).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -148,7 +109,10 @@ mod tests {
             written.write(&fs, dir).unwrap();
             assert_eq!(MetaProperties::read(&fs, dir).unwrap(), Some(written), "{id}");
         }
-        assert_eq!(escape("my=Größe"), "my\\=Gr\\u00F6\\u00DFe");
-        assert_eq!(escape("4L6g3nShT-eMCtK--X86sw"), "4L6g3nShT-eMCtK--X86sw");
+        // Java and earlier releases escape more characters.
+        let escaped =
+            "version=1\ncluster.id=my\\=Gr\\u00F6\\u00DFe\nnode.id=1\ndirectory.id=4L6g3nShT-eMCtK--X86sw\n";
+        replace_file(&fs, &dir.join(MetaProperties::FILE), escaped.as_bytes()).unwrap();
+        assert_eq!(MetaProperties::read(&fs, dir).unwrap().unwrap().cluster_id, "my=Größe");
     }
 }
