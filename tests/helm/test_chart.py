@@ -186,14 +186,6 @@ class Platforms(unittest.TestCase):
             for labelled in [found, found.get("spec", {}).get("template", found)]:
                 self.assertEqual(labelled["metadata"]["labels"]["cost"], "1", name)
 
-    def test_the_defaults_of_the_first_chart_give_the_same_objects(self) -> None:
-        """`helm upgrade --reuse-values` puts them in place of this chart's."""
-        with tempfile.TemporaryDirectory() as directory:
-            chart = shutil.copytree(CHART, Path(directory, "klamm"))
-            shutil.copy(Path(__file__).with_name("defaults-0.4.0.yaml"), chart / "values.yaml")
-            done = helm("template", "klamm", values={}, chart=chart)
-        self.assertEqual(parse(done.stdout), release(3), done.stderr)
-
     def test_a_parent_chart_can_switch_it_on(self) -> None:
         dependency = {"name": "klamm", "version": "*", "condition": "klamm.enabled"}
         parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}

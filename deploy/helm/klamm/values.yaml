@@ -6,7 +6,7 @@ replicaCount: 3
 fullnameOverride: ""
 # The label app.kubernetes.io/name. The default is the name of the chart. It cannot change later.
 nameOverride: ""
-# A release that 0.4.0 has installed keeps its selectors. Helm detects that; with Argo CD or kubectl, set this to true.
+# A StatefulSet that selects by one label keeps that. Helm detects it; with Argo CD or kubectl, set this to true.
 legacySelectors: null
 # Labels of all objects and pods, and annotations of all objects.
 commonLabels: {}

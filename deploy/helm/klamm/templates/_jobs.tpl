@@ -4,7 +4,7 @@
 {{- define "klamm.hook" -}}
 {{- $annotations := dict "helm.sh/hook" (index . 1) "helm.sh/hook-weight" (index . 2 | toString)
   "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" "helm.sh/hook-output-log-policy" "hook-failed" }}
-{{- ternary $annotations dict (dig "hooks" true (first .).Values.jobs) | toJson }}
+{{- ternary $annotations dict (first .).Values.jobs.hooks | toJson }}
 {{- end }}
 
 {{/*

@@ -1,8 +1,8 @@
 {{/* Labels, selectors and metadata. The first arguments of each are the root and a component, such as node or console. */}}
 
 {{/*
-Whether the release has the selectors of 0.4.0, which Kubernetes does not let it change. The answer is kept in the
-values, so Kubernetes is asked once. The only argument is the root.
+Whether the release selects its pods by one label, as the plain manifest did. Kubernetes does not let it change that.
+The answer is kept in the values, so Kubernetes is asked once. The only argument is the root.
 */}}
 {{- define "klamm.isLegacy" -}}
 {{- if not (kindIs "bool" .Values.legacySelectors) }}
@@ -22,7 +22,7 @@ values, so Kubernetes is asked once. The only argument is the root.
 {{- dict "app.kubernetes.io/name" (include "klamm.componentName" .) | toJson }}
 {{- else }}
 {{- $name := $root.Values.nameOverride | default $root.Chart.Name }}
-{{- /* The nodes of 0.4.0 keep every pod with their name off their machines, and these two must run beside them. */}}
+{{- /* Nodes with one label keep every pod with their name off their machines, and these two must run beside them. */}}
 {{- if has (index . 1) (list "check" "guard") }}{{ $name = print $name "-" (index . 1) }}{{ end }}
 {{- dict "app.kubernetes.io/name" $name "app.kubernetes.io/instance" $root.Release.Name "app.kubernetes.io/component" (index . 1) | toJson }}
 {{- end }}

@@ -4,14 +4,9 @@
 {{ .Values.fullnameOverride | default .Release.Name }}
 {{- end }}
 
-{{/* `helm upgrade --reuse-values` brings no defaults of values that an earlier chart lacked, so templates repeat them. */}}
-{{- define "klamm.hasRoles" -}}
-{{ if dig "create" true (.Values.rbac | default dict) }}true{{ end }}
-{{- end }}
-
 {{/* The ServiceAccount of the nodes, if they need one. */}}
 {{- define "klamm.account" -}}
-{{- $isNeeded := or (include "klamm.hasRoles" .) .Values.serviceAccount.annotations }}
+{{- $isNeeded := or .Values.rbac.create .Values.serviceAccount.annotations }}
 {{- .Values.serviceAccount.name | default (ternary "" (include "klamm.name" .) (empty $isNeeded)) }}
 {{- end }}
 

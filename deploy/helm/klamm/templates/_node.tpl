@@ -23,9 +23,9 @@
 {{- $access := .Values.externalAccess }}
 {{- $address := printf "$(POD_NAME).%s-nodes.$(POD_NAMESPACE).svc:9092" $name }}
 
-{{- $hasRoles := include "klamm.hasRoles" . | empty | not }}
+{{- $hasRoles := .Values.rbac.create }}
 {{- $stopSeconds := div (get $settings "klamm.shutdown.timeout.ms" | default 30000) 1000 | add 15 }}
-{{- $waitSeconds := ternary (.Values.preStopSeconds | default 3600 | int) 0 $hasRoles }}
+{{- $waitSeconds := ternary (int .Values.preStopSeconds) 0 $hasRoles }}
 
 {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "klamm.selector" (list . "node") | fromJson)) }}
 {{- $rules := dict "required" $apart "preferred" (dict "weight" 100 "podAffinityTerm" $apart) }}

@@ -9,7 +9,7 @@ metadata:
   {{- $annotations := merge (dict "helm.sh/resource-policy" "keep") (.Values.serviceAccount.annotations | default dict) }}
   {{- include "klamm.metadata" (list . "node" (dict "annotations" $annotations)) | nindent 2 }}
 {{- end }}
-{{- if include "klamm.hasRoles" . }}
+{{- if .Values.rbac.create }}
 ---
 # A pod that is being deleted reads whether it is scaled away, and whether another one is down.
 apiVersion: rbac.authorization.k8s.io/v1

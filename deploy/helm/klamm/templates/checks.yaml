@@ -57,8 +57,7 @@
 {{- $isOfFirstChart := and (eq (len $theirs) 1) (eq (first .spec.template.spec.containers).name "klamm") }}
 {{- $isOurs := or $.Chart.IsRoot (and $isOfFirstChart (not $.Values.nameOverride) (not (include "klamm.isLegacy" $))) }}
 {{- if eq .metadata.name $name }}
-{{- $legacyFile := lookup "v1" "ConfigMap" $.Release.Namespace $name | dig "data" "server.properties" "" }}
-{{- $hadStore := dig "annotations" "klamm/server.properties" $legacyFile .spec.template.metadata | contains "klamm.remote.url=" }}
+{{- $hadStore := dig "annotations" "klamm/server.properties" "" .spec.template.metadata | contains "klamm.remote.url=" }}
 {{- if and $hadStore (not (hasKey $settings "klamm.remote.url")) (not (has "identity" ($.Values.skipChecks | default list))) }}
 {{- fail "the nodes would lose their object store: set tieredStorage.url again, or, if no topic uses it, skipChecks to [identity]" }}
 {{- end }}
@@ -69,7 +68,7 @@
 {{- end }}
 {{- end }}
 
-{{- if and (not (include "klamm.hasRoles" .)) (include "klamm.generated" . | fromJson).args }}
+{{- if and (not .Values.rbac.create) (include "klamm.generated" . | fromJson).args }}
 {{- fail "with rbac.create=false no job can create Secrets: set existingSecret, tls.existingSecret and auth.existingSecret" }}
 {{- end }}
 {{- if and .Values.serviceAccount.name .Values.serviceAccount.annotations }}
@@ -82,7 +81,7 @@
 {{- fail (printf "provisioning.users cannot have %s, whose password comes from the values of auth" .name) }}
 {{- end }}
 {{- end }}
-{{- if (.Values.console.ingress).enabled }}
+{{- if .Values.console.ingress.enabled }}
 {{- if not (and .Values.console.enabled .Values.console.ingress.host) }}
 {{- fail "console.ingress needs a host, and console.enabled=true" }}
 {{- else if not (or .Values.auth.enabled $allowsOpen) }}

@@ -1,5 +1,5 @@
 {{- /* Limits the harm of a revision that no check has refused. If its own new pod cannot start, the old one stays. */}}
-{{- if and (include "klamm.hasRoles" .) (dig "enabled" true (.Values.guard | default dict)) }}
+{{- if and .Values.rbac.create .Values.guard.enabled }}
 {{- $name := include "klamm.name" . -}}
 apiVersion: v1
 kind: ServiceAccount

@@ -1,4 +1,4 @@
-{{- $ingress := .Values.console.ingress | default dict }}
+{{- $ingress := .Values.console.ingress }}
 {{- if $ingress.enabled -}}
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -7,7 +7,7 @@ the variables and the files of a node, so most of what would stop a node stops t
 {{- $revision := last . }}
 {{- $pod := deepCopy $revision.nodes.spec.template }}
 {{- $node := first $pod.spec.containers }}
-{{- $hasRights := include "klamm.hasRoles" $root | empty | not }}
+{{- $hasRights := $root.Values.rbac.create }}
 {{- $checksSettings := has "settings" ($root.Values.skipChecks | default list) | not }}
 {{- /* Settings may refer to files that only a node gets: from a disk, a driver, or an injector that reads annotations. */}}
 {{- if regexMatch "\\$\\{|KAFKA_OPTS" (list $root.Values.config $root.Values.extraEnv | toJson) }}
@@ -102,7 +102,7 @@ template:
 {{- end }}
 {{- $_ := set $revision "needs" (include "klamm.needs" (list . $revision.nodes.spec.template) | fromYamlArray) }}
 
-{{- if include "klamm.hasRoles" . }}
+{{- if .Values.rbac.create }}
 {{- $first := dict "annotations" (include "klamm.hook" (list . $events 0) | fromJson) }}
 {{- $second := dict "annotations" (include "klamm.hook" (list . $events 1) | fromJson) }}
 {{- $pods := list }}

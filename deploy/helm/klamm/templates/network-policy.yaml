@@ -1,4 +1,4 @@
-{{- $policy := .Values.networkPolicy | default dict }}
+{{- $policy := .Values.networkPolicy }}
 {{- if $policy.enabled }}
 {{- /* An empty list would admit every address, so it stands for the pods of this namespace. */}}
 {{- $namespace := list (dict "podSelector" dict) }}

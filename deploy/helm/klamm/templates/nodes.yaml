@@ -15,11 +15,6 @@ data:
   {{- with include "klamm.provisioning" . }}
   provisioning: {{ quote . }}
   {{- end }}
-  {{- if include "klamm.isLegacy" . }}
-  {{- $live := lookup "v1" "ConfigMap" .Release.Namespace $name }}
-  # Only pods of 0.4.0 read this. Later ones have their settings in the annotation klamm/server.properties.
-  server.properties: {{ dig "data" "server.properties" (include "klamm.serverProperties" .) $live | toJson }}
-  {{- end }}
 ---
 # One node at a time may be taken away on purpose; the others go on.
 apiVersion: policy/v1
