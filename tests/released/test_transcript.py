@@ -73,6 +73,12 @@ class Replaying(unittest.TestCase):
             self.assertEqual(replayer.apply_exceptions({"test": recorded}, exception), [])
             self.assertEqual(len(replayer.replay_steps(recorded, wait=0)), problems)
 
+    def test_an_exception_can_name_its_session(self) -> None:
+        sessions = {"one": steps("$ same"), "other": steps("$ same")}
+        exception = steps("# Wrong result: it hid a failure.", "$ same #: exit=1 session=other")
+        self.assertEqual(replayer.apply_exceptions(sessions, exception), [])
+        self.assertEqual([step.exit_code for (step,) in sessions.values()], [0, 1])
+
     def test_an_exception_needs_a_reason_one_step_and_a_change(self) -> None:
         reason = "# Security hole: it leaked."
         for *exception, problem in (

@@ -185,12 +185,6 @@ fn format(
     Ok(properties)
 }
 
-/// Whether a directory of the node is from a version that allowed open listeners by default.
-pub(crate) fn was_open_by_default(fs: &dyn LogFs, config: &NodeConfig) -> bool {
-    let mut known = directories(config).into_iter().filter_map(|dir| MetaProperties::read(fs, dir).ok()?);
-    known.any(|properties| !properties.is_closed_by_default)
-}
-
 /// All directories of the node, each once.
 pub(crate) fn directories(config: &NodeConfig) -> BTreeSet<&Path> {
     let dirs = config.log_dirs.iter().map(PathBuf::as_path);

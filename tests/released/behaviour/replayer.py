@@ -22,7 +22,8 @@ def apply_exceptions(sessions: Sessions, exceptions: list[Step]) -> list[str]:
     """Gives each excepted step its new result, which is then checked like any other. Returns the invalid exceptions."""
     problems = []
     for exception in exceptions:
-        steps = [step for steps in sessions.values() for step in steps if step.command == exception.command]
+        names = [name for name in sessions if name == exception.options.get("session", name)]
+        steps = [step for name in names for step in sessions[name] if step.command == exception.command]
         if not "".join(exception.comment).startswith(REASONS):
             problems.append(f"this exception needs a comment that starts with one of {REASONS}: {exception.command}")
         elif len(steps) != 1:

@@ -6,7 +6,7 @@ from typing import Any
 
 # The steps of this section run at the start of every session.
 SETUP = "setup"
-OPTIONS = {"exit", "rows", "vary", "stdin"}
+OPTIONS = {"exit", "rows", "vary", "stdin", "session"}
 
 
 @dataclass

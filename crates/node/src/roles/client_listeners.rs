@@ -27,8 +27,7 @@ use crate::tasks;
 /// (KAFKA-14658).
 #[derive(Debug)]
 pub(crate) struct ReservedSockets<'a> {
-    /// The ports of each listener.
-    listeners: Vec<Vec<(ListenAt<'a>, Vec<TcpSocket>)>>,
+    listeners: Vec<(ListenAt<'a>, Vec<TcpSocket>)>,
     inter_broker: &'a str,
 }
 
@@ -61,24 +60,15 @@ impl<'a> ReservedSockets<'a> {
         let mut listeners = Vec::new();
         for Endpoint { name, host, port } in &config.listeners.clients {
             let at = ListenAt { host, port: *port, name, setting: "listeners" };
-            let mut ports = Vec::new();
-            for port in [at.port].into_iter().chain(config.listeners.second_port) {
-                let at = ListenAt { port, ..at };
-                ports.push(at.reserve().await.map(|sockets| (at, sockets)));
-            }
-            listeners.push(usable_ports(ports)?);
+            listeners.push((at, at.reserve().await?));
         }
         Ok(Self { listeners, inter_broker: &config.listeners.inter_broker })
     }
 
     /// The port of a listener; 0 if there is no such listener.
     pub(crate) fn port(&self, name: &str) -> u16 {
-        let mut sockets = self
-            .listeners
-            .iter()
-            .flatten()
-            .filter(|(at, _)| at.name == name)
-            .flat_map(|(_, sockets)| sockets);
+        let mut sockets =
+            self.listeners.iter().filter(|(at, _)| at.name == name).flat_map(|(_, sockets)| sockets);
         sockets.find_map(|socket| socket.local_addr().ok()).map_or(0, |address| address.port())
     }
 
@@ -90,27 +80,12 @@ impl<'a> ReservedSockets<'a> {
         liveness: Handle,
     ) -> Result<BoundSockets, NodeError> {
         let mut sockets = Vec::new();
-        for ports in self.listeners {
-            // Until a socket listens, other processes can bind its port too.
-            let listening =
-                ports.into_iter().map(|(at, reserved)| Ok((at.name, at.listen(reserved, backlog)?)));
-            for (name, of_port) in usable_ports(listening.collect())? {
-                sockets.extend(of_port.into_iter().map(|socket| (name.to_owned(), socket)));
-            }
+        for (at, reserved) in self.listeners {
+            let listening = at.listen(reserved, backlog)?;
+            sockets.extend(listening.into_iter().map(|socket| (at.name.to_owned(), socket)));
         }
         Ok(BoundSockets { sockets, inter_broker: self.inter_broker.to_owned(), liveness, links })
     }
-}
-
-/// If a listener has a second port, either is enough.
-fn usable_ports<T>(ports: Vec<Result<T, NodeError>>) -> Result<Vec<T>, NodeError> {
-    if ports.iter().all(Result::is_err) {
-        return ports.into_iter().collect();
-    }
-    let warn = |error: &NodeError| {
-        tracing::warn!(%error, "listening on one port only; KAFKA_LISTENERS chooses the port");
-    };
-    Ok(ports.into_iter().filter_map(|port| port.inspect_err(warn).ok()).collect())
 }
 
 impl BoundSockets {

@@ -21,7 +21,7 @@ use crate::settings::node_config::{InitialControllers, NodeConfig};
 use crate::settings::origin::Origin;
 use crate::settings::sources::{LoadedSettings, Sources};
 use crate::settings::{tier, unread};
-use crate::storage::{check_default_dir, was_open_by_default};
+use crate::storage::check_default_dir;
 
 /// Valid settings, as far as this can be checked without access to disks and sockets.
 #[derive(Clone, Debug)]
@@ -132,11 +132,7 @@ impl CheckedSettings {
             ListenerSettings::new(config, &listener.name).check()?;
         }
         let links = NodeLinks::read(loaded, config)?;
-        let may_be_open = match config.settings.given(open_listeners::SETTING) {
-            Some(value) => value == "allow",
-            None => was_open_by_default(&RealFs, config),
-        };
-        if !may_be_open {
+        if config.settings.get(open_listeners::SETTING) != "allow" {
             let notices = open_listeners::close(loaded, config, &links)?;
             derived.notices.extend(notices.into_iter().map(|notice| (loaded.origin("listeners"), notice)));
         }

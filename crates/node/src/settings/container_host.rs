@@ -1,4 +1,4 @@
-//! What a container can see of its volumes and its network.
+//! What a container can see of its volumes.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,8 @@ pub(super) enum Storage {
 
 impl Mounts {
     pub(super) fn read() -> Self {
-        Self(read_or_empty("/proc/self/mountinfo"))
+        let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+        Self(String::from_utf8_lossy(&table).into_owned())
     }
 
     /// The directory need not exist yet.
@@ -44,13 +45,4 @@ impl Mounts {
 /// Docker, Podman and containerd name an anonymous volume with 64 hexadecimal digits.
 fn is_generated_name(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-/// Whether the container runs with Docker's `network_mode: host`, the only mode in which it sees Docker's bridge.
-pub(super) fn has_host_network() -> bool {
-    read_or_empty("/proc/self/net/dev").contains("docker0:")
-}
-
-fn read_or_empty(path: &str) -> String {
-    String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
 }

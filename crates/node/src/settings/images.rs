@@ -22,8 +22,6 @@ const CONTROLLER_NAMES: &str = "controller.listener.names";
 /// The controller listener of a single node whose settings have none. It avoids port 9093, which such
 /// settings often use for clients.
 const CONTROLLER_LISTENER: &str = "CONTROLLER://127.0.0.1:9199";
-/// The port of Kafka's default for `listeners`.
-const DEFAULT_PORT: u16 = 9092;
 /// A value above 1 in any of these shows that a broker expects others.
 const REPLICA_COUNTS: [&str; 5] = [
     "default.replication.factor",
@@ -45,8 +43,6 @@ pub(super) struct Implied {
     /// Whether other containers with the same settings could form clusters of their own. With the image's default
     /// cluster id, clients could not tell those apart.
     pub(super) needs_own_cluster_id: bool,
-    /// Another port for the only client listener.
-    pub(super) second_port: Option<u16>,
 }
 
 /// The settings and variables of a container.
@@ -57,8 +53,6 @@ pub(super) struct Container<'a> {
     pub(super) has_file: bool,
     /// Whether `given` has the image's own settings for a single node.
     pub(super) uses_fallback: bool,
-    /// Whether its ports are the host's, which other brokers may share.
-    pub(super) has_host_network: bool,
 }
 
 /// Whether the container has a variable or a volume that only Bitnami's image knows.
@@ -106,7 +100,6 @@ impl Container<'_> {
     pub(super) fn implied(&self) -> Result<Implied, ConfigError> {
         let mut implied = Implied::default();
         let derived = self.derived_listeners();
-        implied.second_port = derived.as_deref().and_then(|listeners| self.second_port(listeners));
         implied.settings.extend(derived.clone().map(|listeners| ("listeners".to_owned(), listeners)));
         let listeners =
             derived.as_deref().or(self.given.get("listeners").copied()).unwrap_or("PLAINTEXT://:9092");
@@ -138,23 +131,6 @@ impl Container<'_> {
         let listeners: Vec<String> =
             advertised.iter().map(|one| format!("{}://:{}", one.name, one.port)).collect();
         (!keeps_default && !listeners.is_empty()).then(|| listeners.join(","))
-    }
-
-    /// A published port may lead to the advertised port or to Kafka's default, as in `29092:9092`. A container cannot
-    /// see which, so it listens on both. In a network that other nodes share, one of them may need that port.
-    fn second_port(&self, derived_listeners: &str) -> Option<u16> {
-        let port: u16 = derived_listeners.strip_prefix("PLAINTEXT://:")?.parse().ok()?;
-        let suffix = format!(":{DEFAULT_PORT}");
-        let is_taken =
-            self.given.iter().any(|(name, value)| name.ends_with(".listener") && value.ends_with(&suffix));
-        (port != DEFAULT_PORT && !is_taken && !self.shares_network()).then_some(DEFAULT_PORT)
-    }
-
-    fn shares_network(&self) -> bool {
-        let mut quorum = self.given.iter().filter(|(name, _)| name.starts_with("controller.quorum."));
-        let has_local_controller =
-            quorum.any(|(_, value)| value.contains("localhost:") || value.contains("127.0.0.1:"));
-        self.has_host_network || (has_local_controller && self.given.get("process.roles") == Some(&"broker"))
     }
 
     /// In Kafka, -1 asks ZooKeeper for an id.
@@ -366,31 +342,6 @@ mod tests {
         assert_eq!(listeners("PLAINTEXT://kafka:1,SSL://[::1]:2,"), ["PLAINTEXT://:1", "SSL://:2"]);
         assert_eq!(listeners("PLAINTEXT://kafka:1 KAFKA_LISTENERS=PLAINTEXT://:3"), ["PLAINTEXT://:3"]);
         assert_eq!(listeners("PLAINTEXT://kafka:1 ALLOW_PLAINTEXT_LISTENER=yes"), ["PLAINTEXT://:9092"]);
-    }
-
-    #[test]
-    fn only_a_single_derived_plaintext_listener_also_gets_port_9092() {
-        let second_port = |advertised: &str, given: &[(&str, &str)], has_host_network| {
-            let variables = &[("KAFKA_ADVERTISED_LISTENERS".to_owned(), advertised.to_owned())];
-            let given = given.iter().copied().collect();
-            let container =
-                Container { given, variables, has_file: false, uses_fallback: false, has_host_network };
-            container.implied().unwrap().second_port
-        };
-        assert_eq!(second_port("PLAINTEXT://host:29092", &[], false), Some(9092));
-        assert_eq!(second_port("PLAINTEXT://host:29092", &[], true), None);
-        assert_eq!(second_port("PLAINTEXT://host:29092", &[("listeners", "PLAINTEXT://:1")], false), None);
-        assert_eq!(
-            second_port("PLAINTEXT://host:29092", &[("klamm.registry.listener", ":9092")], false),
-            None
-        );
-        for (voters, port) in [("1@localhost:9093", None), ("1@controller:9093", Some(9092))] {
-            let given = [("process.roles", "broker"), ("controller.quorum.voters", voters)];
-            assert_eq!(second_port("PLAINTEXT://host:29092", &given, false), port);
-        }
-        for advertised in ["PLAINTEXT://host:9092", "SSL://host:1", "PLAINTEXT://host:1,SSL://host:2"] {
-            assert_eq!(second_port(advertised, &[], false), None, "{advertised}");
-        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use klamm_config::{
 use klamm_security::Secret;
 use klamm_security::settings::{ConfigProviders, ProviderError, Writers, read_property_file, read_text};
 
-use crate::settings::container_host::{Mounts, has_host_network};
+use crate::settings::container_host::Mounts;
 use crate::settings::error::ConfigError;
 use crate::settings::images::{Container, is_for_bitnami, reason_to_ignore_log_dir};
 use crate::settings::origin::Origin;
@@ -60,8 +60,6 @@ pub struct LoadedSettings {
     pub(crate) first_users: Vec<(String, Secret)>,
     /// Whether the node was made a cluster of its own, because its settings name no quorum.
     pub(crate) is_alone: bool,
-    /// Another port for the only client listener.
-    pub(crate) second_port: Option<u16>,
     origins: BTreeMap<String, Origin>,
 }
 
@@ -193,7 +191,6 @@ impl Sources {
             variables: &self.variables,
             has_file: self.file.is_some(),
             uses_fallback: self.file.is_none() && !self.has_settings_in_variables(),
-            has_host_network: has_host_network(),
         };
         let implied = container.implied()?;
         for (name, value) in implied.settings {
@@ -202,7 +199,6 @@ impl Sources {
         }
         loaded.first_users = implied.users;
         loaded.is_alone = implied.is_alone;
-        loaded.second_port = implied.second_port;
         loaded.default_cluster_id.take_if(|_| implied.needs_own_cluster_id);
         Ok(())
     }

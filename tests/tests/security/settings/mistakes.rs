@@ -106,14 +106,11 @@ fn settings_that_work_elsewhere_are_accepted() {
 }
 
 #[test]
-fn a_node_with_an_older_directory_keeps_its_open_listener() {
+fn a_directory_of_the_first_release_opens_no_listener() {
     let pki = Pki::new();
     std::fs::create_dir(pki.path("data")).unwrap();
     let older = "version=1\ncluster.id=c\nnode.id=1\ndirectory.id=AAAAAAAAAAAAAAAAAAAAZA\n";
     pki.write("data/meta.properties", older);
-    assert_eq!(check(&pki, "PLAINTEXT", &[OPEN]).0, Some(0));
-    assert_eq!(check(&pki, "PLAINTEXT", &[OPEN, ("KAFKA_KLAMM_OPEN_LISTENERS", "refuse")]).0, Some(2));
-    pki.write("data/meta.properties", format!("{older}closed.by.default=true\n"));
     assert_eq!(check(&pki, "PLAINTEXT", &[OPEN]).0, Some(2));
 }
 

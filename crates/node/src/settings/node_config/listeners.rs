@@ -15,8 +15,6 @@ use crate::settings::sources::LoadedSettings;
 pub struct ListenerPlan {
     /// For clients and other brokers; empty if the node is no broker.
     pub clients: Vec<Endpoint>,
-    /// Another port of the only client listener, in a container that does not set `listeners`.
-    pub(crate) second_port: Option<u16>,
     /// For controllers; empty if the node is no controller.
     pub controller: Vec<Endpoint>,
     /// The advertised addresses by name; port 0 means the port of the listener.
@@ -60,8 +58,7 @@ impl ListenerPlan {
         let advertised = advertised(loaded, &clients, &controller_names)?;
         let inter_broker =
             if roles.broker { inter_broker(loaded, &clients, &protocols)? } else { String::new() };
-        let second_port = loaded.second_port;
-        Ok(Self { clients, second_port, controller, advertised, inter_broker, to_controllers, protocols })
+        Ok(Self { clients, controller, advertised, inter_broker, to_controllers, protocols })
     }
 }
 
