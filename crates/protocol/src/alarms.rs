@@ -1,11 +1,11 @@
 //! How the fields of alarms and a filter for them travel in DescribeConfigs.
 //!
 //! An alarm is an entry: its code is the name, its message the value, and its start in milliseconds the
-//! documentation. Its fields are the entry's synonyms, which releases up to 0.4.0 neither send nor request.
+//! documentation. Its fields are the entry's synonyms.
 
 use std::ops::Range;
 
-use klamm_types::{AlarmCode, AlarmFields, AlarmFilter, AlarmSeverity, Offset, TopicPartition};
+use klamm_types::{AlarmFields, AlarmFilter, AlarmSeverity, Offset, TopicPartition};
 
 use crate::messages::describe_configs_response::DescribeConfigsSynonym;
 
@@ -37,12 +37,12 @@ pub fn encode_fields(severity: AlarmSeverity, fields: AlarmFields) -> Vec<Descri
     present.map(|(name, value)| DescribeConfigsSynonym { name: name.to_owned(), value, source: 0 }).collect()
 }
 
-/// Returns `None` if the broker has sent no fields. Unknown fields are skipped.
-pub fn decode_fields(synonyms: &[DescribeConfigsSynonym]) -> Option<(AlarmSeverity, AlarmFields)> {
+/// Unknown fields are skipped.
+pub fn decode_fields(synonyms: &[DescribeConfigsSynonym]) -> (AlarmSeverity, AlarmFields) {
     let value = |name: &str| synonyms.iter().find(|synonym| synonym.name == name)?.value.as_deref();
-    let severity = match value(SEVERITY)? {
-        FAILING => AlarmSeverity::Failing,
-        WARNING => AlarmSeverity::Warning,
+    let severity = match value(SEVERITY) {
+        Some(FAILING) => AlarmSeverity::Failing,
+        Some(WARNING) => AlarmSeverity::Warning,
         _ => AlarmSeverity::AtRisk,
     };
     let fields = AlarmFields {
@@ -51,21 +51,20 @@ pub fn decode_fields(synonyms: &[DescribeConfigsSynonym]) -> Option<(AlarmSeveri
         group: value(GROUP).map(str::to_owned),
         command: value(COMMAND).map(str::to_owned),
     };
-    Some((severity, fields))
+    (severity, fields)
 }
 
 /// Parses `START..END`.
-pub fn decode_offsets(text: &str) -> Option<Range<Offset>> {
+fn decode_offsets(text: &str) -> Option<Range<Offset>> {
     let (start, end) = text.split_once("..")?;
     Some(Offset(start.parse().ok()?)..Offset(end.parse().ok()?))
 }
 
-/// Returns the keys of the resource. They also name every code, because a broker up to release 0.4.0 returns
-/// only the entries whose names are among the keys.
+/// Returns the keys of the resource.
 pub fn encode_filter(filter: &AlarmFilter) -> Vec<String> {
     let partitions = filter.partitions.iter().map(|partition| format!("{PARTITION}={partition}"));
     let group = filter.group.iter().map(|group| format!("{GROUP}={group}"));
-    partitions.chain(group).chain(AlarmCode::ALL.iter().map(|code| code.name().to_owned())).collect()
+    partitions.chain(group).collect()
 }
 
 /// Returns `None` if the keys name neither a partition nor a group.

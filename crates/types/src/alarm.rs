@@ -9,8 +9,7 @@ use crate::{AlarmCode, AlarmScope, Offset, PartitionId, TopicPartition};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Alarm {
     pub code: AlarmCode,
-    /// The object and the cause, and what to do if anything. It is printed after `broker N: `. Command lines
-    /// up to release 0.4.0 parse it, so a released message keeps its partitions and its quoted commands.
+    /// The object and the cause, and what to do if anything. It is printed after `broker N: `.
     pub message: String,
     pub fields: AlarmFields,
 }

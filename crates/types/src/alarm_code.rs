@@ -86,12 +86,6 @@ macro_rules! alarm_codes {
 }
 
 impl AlarmCode {
-    /// Whether this is a warning that 0.4.0 did not have. The health check and the alert rules of that release treat
-    /// every unknown code as a critical fault, so they must not see it.
-    pub fn is_newer_warning(self) -> bool {
-        self.severity() == AlarmSeverity::Warning && self != Self::DefaultsDiffer
-    }
-
     /// Whether nothing has failed, and it may be what the operator intends. It is shown, but fails no command.
     pub fn is_notice(self) -> bool {
         matches!(self, Self::ClientThrottled | Self::CertificateExpiring)

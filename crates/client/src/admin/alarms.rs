@@ -1,7 +1,5 @@
 //! Describes the active alarms of brokers. This is Klamm's own use of DescribeConfigs.
 
-mod legacy;
-
 use futures_util::future::join_all;
 use klamm_protocol::alarms::{decode_fields, encode_filter};
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -29,7 +27,7 @@ pub struct BrokerAlarm {
 pub type BrokerAlarms = Vec<(BrokerId, Result<Vec<BrokerAlarm>, ClientError>)>;
 
 impl BrokerAlarm {
-    /// Requests the alarms of `brokers`, in parallel. Apache Kafka's brokers and older ones of Klamm have none.
+    /// Requests the alarms of `brokers`, in parallel. Apache Kafka's brokers have none.
     pub async fn of_brokers(admin: &Admin, brokers: &[BrokerId]) -> BrokerAlarms {
         Self::matching(admin, brokers, None).await
     }
@@ -46,16 +44,9 @@ impl BrokerAlarm {
         AlarmCode::from_name(&self.code)
     }
 
-    pub(crate) fn matches(&self, filter: &AlarmFilter) -> bool {
-        self.known_code().is_none_or(|code| filter.matches(code, &self.fields))
-    }
-
     pub(crate) fn from_entry(entry: DescribeConfigsResourceResult) -> Self {
         let message = entry.value.unwrap_or_default();
-        let (severity, fields) = decode_fields(&entry.synonyms).unwrap_or_else(|| {
-            let code = AlarmCode::from_name(&entry.name);
-            (code.map_or(AlarmSeverity::AtRisk, AlarmCode::severity), legacy::fields(code, &message))
-        });
+        let (severity, fields) = decode_fields(&entry.synonyms);
         let since = entry.documentation.and_then(|text| text.parse().ok()).map(Timestamp);
         Self { code: entry.name, message, since, severity, fields }
     }
@@ -79,10 +70,7 @@ async fn request_alarms(
     };
     let request =
         DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, ..Default::default() };
-    let mut alarms = alarms(admin.cluster.broker(broker).await?.call(&request).await?)?;
-    // A broker up to release 0.4.0 ignores the filter.
-    alarms.retain(|alarm| filter.is_none_or(|filter| alarm.matches(filter)));
-    Ok(alarms)
+    Ok(alarms(admin.cluster.broker(broker).await?.call(&request).await?)?)
 }
 
 fn alarms(response: DescribeConfigsResponse) -> Result<Vec<BrokerAlarm>, ApiError> {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use klamm_protocol::Uuid;
 use klamm_protocol::alarms::encode_fields;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
-use klamm_types::{AlarmFields, AlarmSeverity, LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
+use klamm_types::{
+    Alarm, AlarmCode, AlarmFields, AlarmSeverity, LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition,
+};
 
 use super::facts::{BrokerFacts, Missing, alarm_filter};
 use super::*;
@@ -90,14 +92,11 @@ fn broker(facts: &mut Facts, id: i32) -> &mut BrokerFacts {
     facts.brokers.get_mut(&BrokerId(id)).unwrap().as_mut().unwrap()
 }
 
-fn entry(code: &str, message: &str) -> Entry {
-    Entry { name: code.to_owned(), value: Some(message.to_owned()), ..Entry::default() }
-}
-
-/// Adds an alarm without fields, as a broker of release 0.4.0 sends it.
-fn alarm(facts: &mut Facts, id: i32, code: &str, message: &str) {
-    let entry = Entry { documentation: Some(id.to_string()), ..entry(code, message) };
-    broker(facts, id).alarms.push(BrokerAlarm::from_entry(entry));
+/// Adds an alarm, and returns its fields.
+fn alarm<'a>(facts: &'a mut Facts, id: i32, code: &str, message: &str) -> &'a mut AlarmFields {
+    let alarm = Alarm::new(AlarmCode::from_name(code).unwrap(), message.to_owned());
+    let alarm = BrokerAlarm { since: Some(Timestamp(id.into())), ..alarm.into() };
+    &mut broker(facts, id).alarms.push_mut(alarm).fields
 }
 
 fn full_dir() -> LogDirDescription {
@@ -151,7 +150,8 @@ fn dead_voters_are_part_of_the_lost_quorum() {
 fn the_only_replica_is_never_moved_away_or_removed() {
     for (in_sync, is_offered) in [(&[1, 2][..], true), (&[][..], false)] {
         let mut facts = facts(in_sync);
-        alarm(&mut facts, 3, "replica-offline", "the replica of t-0 is offline");
+        alarm(&mut facts, 3, "replica-offline", "the replica of t-0 is offline").partition =
+            TopicPartition::parse_dir_name("t-0");
         assert_eq!(facts.findings()[0].advice_text().contains("move t-0 out of"), is_offered);
         kill(&mut facts, 3);
         assert_eq!(facts.findings()[0].advice_text().contains("klamm node remove 3"), is_offered);
@@ -237,39 +237,14 @@ fn an_alarm_with_fields_is_judged_by_them_and_not_by_its_text() {
         ("of-a-later-release", AlarmSeverity::Failing, Severity::Failing),
     ] {
         let fields = AlarmFields { command: Some("klamm quota list".to_owned()), ..AlarmFields::default() };
-        let entry = Entry { synonyms: encode_fields(sent, fields), ..entry(code, "see `klamm topic list`") };
+        let value = Some("see `klamm topic list`".to_owned());
+        let entry =
+            Entry { name: code.to_owned(), value, synonyms: encode_fields(sent, fields), ..Entry::default() };
         let mut facts = facts(&[1, 2, 3]);
         broker(&mut facts, 2).alarms.push(BrokerAlarm::from_entry(entry));
         let expected = Finding::new(code, "broker 2: see `klamm topic list`".to_owned(), "klamm quota list");
         let remedies = facts.findings().remove(0).remedies;
         assert_eq!(facts.findings(), [Finding { severity: shown, remedies, ..expected.on(BrokerId(2)) }]);
-    }
-}
-
-#[test]
-fn an_older_alarm_brings_its_command_only_if_that_deletes_nothing() {
-    let command = |message: &str| {
-        let mut facts = facts(&[1, 2, 3]);
-        alarm(&mut facts, 2, "any", message);
-        facts.findings().remove(0).command
-    };
-    for harmless in [
-        "klamm tier verify t",
-        "klamm topic create dlq --config errors.deadletterqueue.group.enable=true",
-        "klamm topic alter dlq --config errors.deadletterqueue.group.enable=true",
-    ] {
-        assert_eq!(command(&format!("run `{harmless}`, or else `klamm topic trim t`")), harmless);
-    }
-    for harmful in [
-        "klamm partition accept-loss t-0 --offsets 3..6",
-        "klamm partition elect --unclean t-0",
-        "klamm topic alter t --config retention.ms=1",
-        "klamm topic delete t",
-        "klamm tier claim --yes",
-        "klamm txn abort billing",
-        "klamm tier verify t; klamm topic delete t",
-    ] {
-        assert_eq!(command(&format!("run `{harmful}`")), "klamm cluster health --wait 600");
     }
 }
 
@@ -313,26 +288,21 @@ fn what_was_not_seen_is_never_healthy() {
 
 #[test]
 fn alarms_about_other_groups_and_partitions_are_dropped() {
-    let letters =
-        |group: &str, at: &str| format!("dead letters of share group {group:?} for {at} are waiting: x");
-    let for_several = letters("other", "u-0") + " (2 more writes of dead letters are failing)";
-    for (code, message, group, is_kept) in [
-        ("dead-letters-failing", letters("mine", "t-0"), Some("mine"), true),
-        ("dead-letters-failing", letters("mine too", "t-0"), Some("mine"), false),
-        ("dead-letters-failing", letters("other", "t-1"), None, true),
-        ("dead-letters-failing", letters("other", "u-0"), None, false),
-        ("dead-letters-failing", for_several, Some("mine"), true),
-        ("dead-letters-failing", "3 more alarms of this kind".to_owned(), Some("mine"), true),
-        ("log-damaged", "the log of t-0 is corrupt".to_owned(), Some("mine"), true),
-        ("log-damaged", "the log of t-1 is corrupt".to_owned(), Some("mine"), false),
-        ("compaction-fails", "compacts neither u-0 nor any other replica".to_owned(), None, true),
-        ("tiering-fails", "has failed to upload a segment of u-0".to_owned(), None, true),
+    use AlarmCode::{DeadLettersFailing, LogDamaged, TieringFails};
+    let topics = facts(&[1, 2, 3]).topics;
+    for (code, own_group, at, group, is_kept) in [
+        (DeadLettersFailing, Some("mine"), Some("t-0"), Some("mine"), true),
+        (DeadLettersFailing, Some("mine too"), Some("t-0"), Some("mine"), false),
+        (DeadLettersFailing, Some("other"), Some("t-1"), None, true),
+        (DeadLettersFailing, Some("other"), Some("u-0"), None, false),
+        (DeadLettersFailing, None, None, Some("mine"), true),
+        (LogDamaged, None, Some("t-0"), Some("mine"), true),
+        (LogDamaged, None, Some("t-1"), Some("mine"), false),
+        (TieringFails, None, Some("u-0"), None, true),
     ] {
-        let mut facts = facts(&[1, 2, 3]);
-        alarm(&mut facts, 1, code, &message);
-        let filter = alarm_filter(&facts.topics, group);
-        broker(&mut facts, 1).alarms.retain(|alarm| alarm.matches(&filter));
-        assert_eq!(codes(&facts), Vec::from_iter(is_kept.then_some(code)), "{message}");
+        let partition = at.and_then(TopicPartition::parse_dir_name);
+        let fields = AlarmFields { partition, group: own_group.map(str::to_owned), ..AlarmFields::default() };
+        assert_eq!(alarm_filter(&topics, group).matches(code, &fields), is_kept, "{code:?} {fields:?}");
     }
 }
 

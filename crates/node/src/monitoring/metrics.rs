@@ -368,7 +368,7 @@ impl Samples<'_, '_> {
         let mut family =
             self.encoder.encode_descriptor("broker_active_alarms", help, None, MetricType::Gauge)?;
         let alarms = broker.alarms();
-        for code in AlarmCode::ALL.iter().filter(|code| !code.is_newer_warning()) {
+        for code in AlarmCode::ALL {
             let count = alarms.iter().filter(|alarm| alarm.code == *code).count();
             ConstGauge::new(as_gauge(count)).encode(family.encode_family(&[("code", code.name())])?)?;
         }

@@ -80,11 +80,9 @@ pub(super) fn run(args: &AcceptLossArgs, stdout: &mut impl Write) -> Result<Exit
     let Offsets { start, end } = args.offsets;
     let (topic, alarms) = block_on(look(args))?;
     let lost = lost_within(args.offsets, at, &alarms)?;
-    let is_unchecked = lost.is_empty() && !is_complete(&alarms);
+    let is_unchecked = lost.is_empty() && alarms.iter().any(|(_, alarms)| alarms.is_err());
     if is_unchecked {
-        say(&format!(
-            "the offsets cannot be checked, because a broker of {at} has not listed all its alarms"
-        ));
+        say(&format!("the offsets cannot be checked, because a broker of {at} has not listed its alarms"));
     }
     if !args.dry_run {
         let question =
@@ -145,13 +143,6 @@ fn about_damage(alarms: &BrokerAlarms) -> impl Iterator<Item = &BrokerAlarm> {
     all.filter(|alarm| matches!(alarm.known_code(), Some(AlarmCode::LogDamaged | AlarmCode::NoSoundCopy)))
 }
 
-/// Whether each running replica has said what it lacks. A broker up to release 0.4.0 may have counted the
-/// partition's alarm among many, instead of listing it.
-fn is_complete(alarms: &BrokerAlarms) -> bool {
-    alarms.iter().all(|(_, alarms)| alarms.is_ok())
-        && about_damage(alarms).all(|alarm| alarm.fields.partition.is_some())
-}
-
 /// The ranges within `accepted` that no running replica can read. Fails if `alarms` report only others, since a
 /// replica gives up a range whole or not at all.
 fn lost_within(
@@ -189,15 +180,6 @@ mod tests {
         for wrong in ["", "3", "3..3", "5..3", "-1..3", "1..", "1..=3", "1-3"] {
             assert!(wrong.parse::<Offsets>().is_err(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn damage_that_an_older_broker_only_counts_is_unknown() {
-        let counted = |code| {
-            vec![(BrokerId(1), Ok(vec![Alarm::new(code, "5 more alarms of this kind".to_owned()).into()]))]
-        };
-        assert!(!is_complete(&counted(AlarmCode::NoSoundCopy)));
-        assert!(is_complete(&counted(AlarmCode::CompactionFails)));
     }
 
     #[test]

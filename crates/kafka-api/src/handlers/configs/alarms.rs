@@ -44,12 +44,10 @@ impl Alarms for Vec<Alarm> {
 pub(crate) fn entries(
     alarms: &dyn Alarms,
     filter: Option<&AlarmFilter>,
-    with_fields: bool,
 ) -> Vec<DescribeConfigsResourceResult> {
     let mut by_code: BTreeMap<AlarmCode, Vec<Alarm>> = BTreeMap::new();
     for alarm in alarms.active() {
-        let is_wanted = filter.is_none_or(|filter| filter.matches(alarm.code, &alarm.fields));
-        if is_wanted && (with_fields || !alarm.code.is_newer_warning()) {
+        if filter.is_none_or(|filter| filter.matches(alarm.code, &alarm.fields)) {
             by_code.entry(alarm.code).or_default().push(alarm);
         }
     }
@@ -64,7 +62,7 @@ pub(crate) fn entries(
             name: code.name().to_owned(),
             value: Some(alarm.message),
             read_only: true,
-            synonyms: if with_fields { encode_fields(code.severity(), alarm.fields) } else { Vec::new() },
+            synonyms: encode_fields(code.severity(), alarm.fields),
             documentation: alarms.since(code).map(|since| since.0.to_string()),
             ..DescribeConfigsResourceResult::default()
         }));
@@ -90,7 +88,7 @@ mod tests {
 
     #[test]
     fn many_alarms_of_one_kind_are_counted_instead_of_listed() {
-        let listed = entries(&(0..1000).map(damaged).collect::<Vec<_>>(), None, true);
+        let listed = entries(&(0..1000).map(damaged).collect::<Vec<_>>(), None);
         assert_eq!(listed.len(), LISTED_MAX + 1);
         assert_eq!(
             (listed[0].name.as_str(), listed[0].value.as_deref()),
@@ -106,23 +104,14 @@ mod tests {
         for index in 0..25 {
             let filter = AlarmFilter { partitions: [partition(index)].into(), group: Some("a=b".to_owned()) };
             assert_eq!(decode_filter(&encode_filter(&filter)).as_ref(), Some(&filter));
-            let listed = entries(&alarms, Some(&filter), true);
+            let listed = entries(&alarms, Some(&filter));
             assert_eq!(
-                Vec::from_iter(listed.iter().map(|entry| decode_fields(&entry.synonyms).unwrap())),
+                Vec::from_iter(listed.iter().map(|entry| decode_fields(&entry.synonyms))),
                 [
                     (AlarmSeverity::Failing, damaged(index).fields),
                     (AlarmSeverity::Warning, overloaded.fields.clone())
                 ]
             );
         }
-    }
-
-    #[test]
-    fn an_older_client_gets_no_fields_and_no_warning_that_it_would_take_for_a_fault() {
-        let warning = |code| Alarm::new(code, String::new());
-        let alarms = vec![damaged(0), warning(AlarmCode::Overloaded), warning(AlarmCode::DefaultsDiffer)];
-        let listed = entries(&alarms, None, false);
-        let listed: Vec<_> = listed.iter().map(|entry| (entry.name.as_str(), entry.synonyms.len())).collect();
-        assert_eq!(listed, [("defaults-differ", 0), ("no-sound-copy", 0)]);
     }
 }

@@ -145,7 +145,6 @@ impl DescribeConfigsHandler {
         &self,
         view: &ConfigView,
         resource: &mut DescribeConfigsResource,
-        detail: Detail,
     ) -> Option<Result<Entries, ApiError>> {
         let name = resource.resource_name.as_str();
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
@@ -153,9 +152,9 @@ impl DescribeConfigsHandler {
         Some(match PrivateResource::from_code(resource.resource_type)? {
             PrivateResource::Alarms if is_own() => {
                 let filter = decode_filter(keys);
-                // The codes beside a filter are for older brokers, and must not hide newer codes.
+                // The keys are then no names of entries, although a client of 0.6.0 adds the codes that it knows.
                 resource.configuration_keys.take_if(|_| filter.is_some());
-                Ok(alarms::entries(&*self.alarms, filter.as_ref(), detail.synonyms))
+                Ok(alarms::entries(&*self.alarms, filter.as_ref()))
             }
             PrivateResource::ShareRecords if is_own() => {
                 Ok(share_records::entries(self.share_partitions.as_ref()?, keys))
@@ -285,7 +284,7 @@ impl DescribeConfigsHandler {
         mut resource: DescribeConfigsResource,
         detail: Detail,
     ) -> DescribeConfigsResult {
-        let private = self.private_entries(view, &mut resource, detail);
+        let private = self.private_entries(view, &mut resource);
         let DescribeConfigsResource { resource_type, resource_name, configuration_keys } = resource;
         let mut entries =
             private.unwrap_or_else(|| self.entries(view, resource_type, &resource_name, detail));
