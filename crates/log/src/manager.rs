@@ -214,11 +214,6 @@ impl LogManager {
         self.dirs.iter().map(|managed| (&managed.dir, managed.dir.check())).collect()
     }
 
-    /// Calls [`Journal::allow_ring`] for every directory.
-    pub fn allow_journal_rings(&self) {
-        self.dirs.iter().for_each(|managed| managed.journal.allow_ring());
-    }
-
     /// The queue for flushes of each directory.
     pub fn flush_queues(&self) -> impl Iterator<Item = &FlushQueue> {
         self.dirs.iter().map(|managed| managed.flusher.queue())

@@ -111,10 +111,6 @@ impl ReplicaManager {
     }
 
     fn step(&self, delta: &MetadataDelta, image: &MetadataImage, is_first: bool) {
-        // This level cannot be lowered, so it rules out a downgrade to 0.4.0 (`downgrade-until-finalized`).
-        if image.features.is_finalized_for_0_5() {
-            self.dirs.manager.allow_journal_rings();
-        }
         let changes = delta.local_changes(self.config.node_id);
         let released = self.end_overtaken_holds(image, is_first);
         self.delete_unless_held(&changes.deletes, delta, image);

@@ -108,8 +108,6 @@ pub struct Journal {
     state: FairMutex<State>,
     /// Set while a reset syncs the segments. It is quicker for a flush to sync its own than to wait for all.
     is_resetting: AtomicBool,
-    /// Set by [`Self::allow_ring`].
-    is_ring_allowed: AtomicBool,
 }
 
 /// Segment files by their address in memory.
@@ -182,7 +180,6 @@ impl Journal {
                 limits,
                 state: FairMutex::default(),
                 is_resetting: AtomicBool::new(false),
-                is_ring_allowed: AtomicBool::new(false),
             }),
             replayed,
         ))
@@ -224,20 +221,7 @@ impl Journal {
         &self.limits
     }
 
-    /// Lets the journal grow, and reuse its room as a [ring]. That needs format version 2, which releases up to 0.4.0
-    /// cannot replay. Without this call, a full journal is always reset.
-    pub fn allow_ring(&self) {
-        self.is_ring_allowed.store(true, Ordering::Relaxed);
-    }
-
-    fn is_ring_allowed(&self) -> bool {
-        self.is_ring_allowed.load(Ordering::Relaxed)
-    }
-
     fn capacity(&self, state: &State) -> u64 {
-        if !self.is_ring_allowed() {
-            return self.limits.file_bytes_max;
-        }
         self.limits.capacity(state.segments.len().max(state.reclaimed_segments.len()))
     }
 

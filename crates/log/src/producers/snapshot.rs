@@ -10,7 +10,7 @@
 //! rest is covered by the same CRC-32C and is ignored by Kafka. It has the other four batches, so that
 //! duplicates are recognised after a restart, and the transactions whose marker was not below the high
 //! watermark yet, so that the last stable offset does not jump. The last part is absent if no producer is known
-//! to be idle, and releases up to 0.3.0 ignore it.
+//! to be idle.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -21,12 +21,6 @@ const NOW: Timestamp = Timestamp(1_700_000_000_000);
 const DIR: &str = "/data";
 
 fn open(fs: &MemoryFs, journal: JournalLimits) -> (LogManager, JournalReplay) {
-    let (manager, replayed) = open_unfinalized(fs, journal);
-    manager.allow_journal_rings();
-    (manager, replayed)
-}
-
-fn open_unfinalized(fs: &MemoryFs, journal: JournalLimits) -> (LogManager, JournalReplay) {
     let options = ManagerOptions { journal, ..ManagerOptions::new(vec![DIR.into()], BrokerId(1), "cluster") };
     let (manager, report) =
         LogManager::open(Arc::new(fs.clone()), options, &|_| Arc::default(), NOW).unwrap();
@@ -173,25 +167,6 @@ fn the_threads_reclaim_a_journal_of_many_segments_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_journal_keeps_format_version_1_until_the_ring_is_allowed() {
-    let fs = MemoryFs::new();
-    let limits =
-        JournalLimits { file_bytes_max: 16_000, grown_bytes_max: 64_000, ..JournalLimits::default() };
-    let (manager, _) = open_unfinalized(&fs, limits);
-    let logs: Vec<_> = (0..20).map(|number| create(&manager, number)).collect();
-    let version_after_crash = |end| {
-        append_durably(&manager, &logs, 20);
-        let disk = after_power_cut(&fs);
-        let file = read_file(&disk, &Path::new(DIR).join(JOURNAL_FILE), u64::MAX).unwrap();
-        assert_eq!(ends(&open_unfinalized(&disk, limits).0), vec![end; 20]);
-        u16::from_be_bytes([file[8], file[9]])
-    };
-    assert!((2..60).all(|end| version_after_crash(end) == 1));
-    manager.allow_journal_rings();
-    assert!((60..1_000).any(|end| version_after_crash(end) == 2));
-}
-
-#[test]
 fn a_journal_that_is_reclaimed_in_time_never_fills_and_reports_damage_in_both_laps() {
     let fs = MemoryFs::new();
     let limits = JournalLimits { file_bytes_max: 8_000, grown_bytes_max: 8_000, ..JournalLimits::default() };
@@ -200,7 +175,6 @@ fn a_journal_that_is_reclaimed_in_time_never_fills_and_reports_damage_in_both_la
     // The manager's threads may still hold the logs' locks for flushes, and a group flush does not wait for these.
     logs.iter().for_each(|log| _ = log.flush().unwrap());
     let (journal, _) = Journal::open(logs[0].log_dir(), limits).unwrap();
-    journal.allow_ring();
     logs.iter().for_each(|log| log.use_journal(&journal));
     let mut group = GroupFlush::new(Arc::clone(&journal));
     let mut flush = |times| {

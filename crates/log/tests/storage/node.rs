@@ -49,7 +49,6 @@ impl Node {
         }
         let dir = LogDir::new(Arc::new(fs.clone()), path, FileCache::new(OPEN_FILES_MAX));
         let (journal, replayed) = Journal::open(&dir, JOURNAL_LIMITS)?;
-        journal.allow_ring();
         assert!(!replayed.is_damaged, "a crash has left a journal that looks damaged");
         let offset = |points: OffsetCheckpoint| points.0.get(&partition()).copied().unwrap_or(Offset::ZERO);
         let flush_point = FlushPoint::Known(offset(dir.load_recovery_points()?));

@@ -14,7 +14,7 @@
 //! A frame is one write, and is synced before the next one begins. Its checksum covers its position in the
 //! file, its length and its entries.
 //!
-//! The header has version 1 while the frames begin right after it, so that older releases can replay the file.
+//! The header has version 1 while the frames begin right after it, and there is no previous lap.
 
 use std::io::Write as _;
 

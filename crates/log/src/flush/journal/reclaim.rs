@@ -63,7 +63,7 @@ impl Journal {
     }
 
     fn choose_frames(&self, state: &mut State) -> Option<OldFrames> {
-        if !self.is_ring_allowed() || state.segments.is_empty() || !state.reclaimed_segments.is_empty() {
+        if state.segments.is_empty() || !state.reclaimed_segments.is_empty() {
             return None;
         }
         let laps = state.file.as_ref()?.laps;
