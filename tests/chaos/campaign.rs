@@ -36,7 +36,7 @@ pub(crate) struct Plan {
     pub(crate) counts: Counts,
     /// Whether [`Accounts`] are written during each fault, and compared between all leaders after it.
     pub(crate) has_accounts: bool,
-    /// Whether a producer leaves its sequence. Apache Kafka and 0.4.0 would lose some of its records.
+    /// Whether a producer leaves its sequence. Apache Kafka would lose some of its records.
     pub(crate) has_restless: bool,
     /// The file that gets one line per fault.
     pub(crate) lines: PathBuf,

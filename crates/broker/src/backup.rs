@@ -12,7 +12,7 @@ mod writer;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL};
+use klamm_metadata::MetadataImage;
 use klamm_rpc::Deadline;
 use klamm_tier::backup::{BackupName, BackupSchedule, KeyChange};
 use klamm_types::{BrokerId, Offset, Timestamp};
@@ -112,8 +112,7 @@ impl BackupTask {
         let is_ready = |image: &MetadataImage| {
             // After a start, the image may still have the registration of the last run.
             let own = image.cluster.broker(node).filter(|own| own.epoch == replicas.broker_epoch());
-            let has_level = image.features.level(METADATA_VERSION) >= TIER_LEVEL;
-            own.is_some_and(|own| own.is_active()) && has_level && image.quorum_id.is_some()
+            own.is_some_and(|own| own.is_active()) && image.quorum_id.is_some()
         };
         loop {
             let image = self.backups.metadata.image();

@@ -70,7 +70,7 @@ pub use describe::PartitionDescription;
 pub use errors::{AppendFailure, DeletionFailure, NotServing, ReadFailure};
 pub use isolation::ReadIsolation;
 pub use klamm_log::{AppendOrigin, TransactionGuard};
-pub use klamm_replica::mirror::{MirrorError, MirrorLag, SourceReport};
+pub use klamm_replica::mirror::{MirrorError, MirrorLag};
 pub use klamm_replica::{
     Acks, AppendError, DeletionError, FetchBounds, FetchError, FetchId, FollowerFetch, IsrProposal,
 };

@@ -58,7 +58,7 @@ impl Drop for ReportOnPanic {
 mod tests {
     use futures_util::FutureExt as _;
     use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
-    use klamm_metadata::{HISTORY_LEVEL, MetadataRecord};
+    use klamm_metadata::MetadataRecord;
     use klamm_types::QuorumId;
 
     use super::*;
@@ -75,7 +75,7 @@ mod tests {
         assert!(aborted.await.unwrap_err().is_cancelled());
         assert_eq!(panicked_part().now_or_never(), None);
 
-        let controller = controller(HISTORY_LEVEL, 1).await;
+        let controller = controller(1).await;
         let disk = MemoryFs::new();
         let _broker = start(&controller, &disk).await;
         disk.add_fault(FaultRule::always(Operation::Write, FaultKind::Panic).on_paths_with(ImageFile::NAME));

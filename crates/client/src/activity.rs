@@ -64,7 +64,7 @@ pub struct BrokerActivity {
     pub latencies: Counters,
     /// The upper bound of each bucket, in seconds. The last one is infinite.
     pub latency_bounds: Vec<f64>,
-    /// One entry for each log directory. Older brokers report none.
+    /// One entry for each log directory.
     pub flushes: Vec<FlushCounts>,
     /// The throughput in bytes per second of a disk that is at its cap, if there is one.
     pub reached_cap: Option<u64>,
@@ -213,7 +213,7 @@ impl ActivityReader {
                     let named = result.configs.into_iter().map(|entry| (entry.name.clone(), entry));
                     entries.insert(broker, named.collect());
                 }
-                // It is a broker of Apache Kafka, or an older one of Klamm.
+                // It is a broker of Apache Kafka.
                 None => self.refusals.extend([(broker, connection)]),
             }
         }

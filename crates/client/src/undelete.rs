@@ -34,8 +34,7 @@ const LEADERS_WAIT: Duration = Duration::from_secs(60);
 pub struct Plan {
     pub topic: DeletedTopic,
     pub request: UndeleteRequest,
-    /// `None` if the cluster keeps only the records and settings of deleted topics.
-    pub facts: Option<UndoFacts>,
+    pub facts: UndoFacts,
     /// The groups whose positions come back; `None` if they cannot be listed.
     pub groups: Option<Vec<GroupSummary>>,
     /// The topic that has taken the name, and is put aside.
@@ -65,15 +64,11 @@ impl Plan {
         mut request: UndeleteRequest,
     ) -> Result<Self, ClientError> {
         let facts = TrashAdmin::new(admin.clone()).facts(&topic.name, topic.id).await?;
+        let groups = admin.groups_with_positions(topic.id).await.ok();
         let mut interim = None;
-        let mut groups = None;
-        if facts.is_some() {
-            groups = admin.groups_with_positions(topic.id).await.ok();
-            if request.new_name == topic.name || request.aside_name.is_some() {
-                interim = find(admin, &request.new_name)
-                    .await?
-                    .filter(|other| !topic.id.is_same_topic(other.topic_id.into()));
-            }
+        if request.new_name == topic.name || request.aside_name.is_some() {
+            let found = find(admin, &request.new_name).await?;
+            interim = found.filter(|other| !topic.id.is_same_topic(other.topic_id.into()));
         }
         if interim.is_none() {
             request.aside_name = None;
@@ -102,19 +97,17 @@ impl Plan {
     /// Whether a user gets a permission back that was removed, perhaps on purpose, or can read the topic for the
     /// first time.
     pub fn gives_access(&self) -> bool {
-        let Some(facts) = &self.facts else { return false };
-        let new_readers = facts.added_acls.iter().filter(|acl| {
+        let new_readers = self.facts.added_acls.iter().filter(|acl| {
             matches!(acl.entry.operation, Operation::Read | Operation::All)
                 && acl.pattern.matches(&self.request.new_name)
         });
-        let restored = facts.removed_acls.iter().filter(|_| !self.request.keeps_acls);
+        let restored = self.facts.removed_acls.iter().filter(|_| !self.request.keeps_acls);
         restored.chain(new_readers).any(|acl| acl.entry.permission == Permission::Allow)
     }
 
     /// Whether the topic may be open to more users than before, unless its removed ACLs come back.
     pub async fn needs_removed_acls(&self, admin: &Admin) -> bool {
-        let Some(facts) = &self.facts else { return false };
-        let has_denial = facts.removed_acls.iter().any(|acl| acl.entry.permission != Permission::Allow);
+        let has_denial = self.facts.removed_acls.iter().any(|acl| acl.entry.permission != Permission::Allow);
         has_denial || !denies_without_acls(admin).await
     }
 
@@ -122,7 +115,7 @@ impl Plan {
     pub async fn displaces_undeleted(&self, admin: &Admin) -> Result<bool, ClientError> {
         let Some(interim) = &self.interim else { return Ok(false) };
         let facts = TrashAdmin::new(admin.clone()).facts(&interim.name, TopicId(interim.topic_id.0)).await?;
-        Ok(facts.is_some_and(|facts| facts.is_undeleted))
+        Ok(facts.is_undeleted)
     }
 
     /// Brings the topic back, and waits for its leaders. Writes to a topic in the way pause for up to `drain`.
@@ -171,7 +164,7 @@ impl Plan {
 
 /// When retention by time applies to a topic again, if it is known to pause after an undelete.
 pub async fn retention_pause(admin: &Admin, name: &str, id: TopicId) -> Option<Timestamp> {
-    TrashAdmin::new(admin.clone()).facts(name, id).await.ok()??.retention_pause
+    TrashAdmin::new(admin.clone()).facts(name, id).await.ok()?.retention_pause
 }
 
 /// Waits until each partition of the topic has a leader. A broker may still show the topic that had the name.

@@ -21,7 +21,7 @@ pub(crate) fn after_step(
 ) -> BTreeMap<String, Option<String>> {
     let files: Option<Vec<_>> =
         image.cluster.brokers().map(|broker| file_of(image, broker.id, config)).collect();
-    let Some(files) = files.filter(|files| !files.is_empty() && image.features.is_finalized_for_0_5()) else {
+    let Some(files) = files.filter(|files| !files.is_empty()) else {
         return BTreeMap::new();
     };
     let is_provisional = is_provisional(image);

@@ -2,10 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_metadata::{
-    ACL_VERSION, ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, RegistryFact,
-    SECURITY_LEVEL, is_network_acl, is_used_store_entry,
-};
+use klamm_metadata::{ConfigResource, Goal, MetadataRecord, RegistryFact, is_used_store_entry};
 use klamm_types::{ErrorCode, MIRROR_SOURCE, mutant};
 
 use crate::decision::draft::Draft;
@@ -100,22 +97,6 @@ pub enum ConfigError {
     /// `INVALID_REQUEST`: a group or a subscription without a name.
     #[error("the resource has no name")]
     NoName,
-    /// `UNSUPPORTED_VERSION`: nodes of an earlier version may still be in the cluster, and could not read the
-    /// change.
-    #[error(
-        "users, ACLs and quotas need metadata.version {}; raise it with `klamm cluster upgrade`",
-        klamm_metadata::shown_level(METADATA_VERSION, SECURITY_LEVEL)
-    )]
-    MetadataVersion,
-    /// `UNSUPPORTED_VERSION`, for the same reason.
-    #[error(
-        "the planner needs metadata.version {}; raise it with `klamm cluster upgrade`",
-        klamm_metadata::shown_level(METADATA_VERSION, PLANNER_LEVEL)
-    )]
-    NoPlanner,
-    /// `UNSUPPORTED_VERSION`: brokers of an earlier version would ignore the ACL.
-    #[error("CIDR ACLs need the feature {ACL_VERSION}; finalize the upgrade with `klamm cluster upgrade`")]
-    NoNetworkAcls,
     /// `INVALID_UPDATE_VERSION`: a registry has reserved a schema id that is not above all earlier ones.
     #[error("schema ids up to {highest} may already be assigned")]
     SchemaIdTaken { highest: u32 },
@@ -136,7 +117,6 @@ impl HasErrorCode for ConfigError {
             Self::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownBroker => ErrorCode::BrokerIdNotRegistered,
             Self::NamedTwice | Self::NoName => ErrorCode::InvalidRequest,
-            Self::MetadataVersion | Self::NoPlanner | Self::NoNetworkAcls => ErrorCode::UnsupportedVersion,
             Self::SchemaIdTaken { .. } | Self::MirrorRecordChanged => ErrorCode::InvalidUpdateVersion,
             Self::MirrorRecordRefused { .. } => ErrorCode::PolicyViolation,
             Self::Rejected(_) => ErrorCode::InvalidConfig,
@@ -229,12 +209,6 @@ impl<'a> ConfigurationControl<'a> {
         for (key, operation) in &alter.operations {
             let value = self.new_value(resource, key, operation).map_err(ConfigError::Rejected)?;
             if let Some(value) = &value {
-                if matches!(resource, ConfigResource::Acls(_))
-                    && is_network_acl(key)
-                    && self.control.image.features.level(ACL_VERSION) == 0
-                {
-                    return Err(ConfigError::NoNetworkAcls);
-                }
                 match RegistryFact::parse(key, value).filter(|_| *resource == ConfigResource::Planner) {
                     Some(fact) => registry_facts::check(self.control.image, fact)?,
                     None => self.validate(resource, key, value).map_err(ConfigError::Rejected)?,
@@ -285,13 +259,7 @@ impl<'a> ConfigurationControl<'a> {
                 (image.topics.topic_by_name(name).is_some(), ConfigError::UnknownTopic)
             }
             ConfigResource::Broker(id) => (image.cluster.broker(*id).is_some(), ConfigError::UnknownBroker),
-            ConfigResource::BrokerDefault => (true, ConfigError::UnknownBroker),
-            ConfigResource::Planner => {
-                (crate::goals::is_available(self.control.image), ConfigError::NoPlanner)
-            }
-            _ if resource.is_about_security() && image.features.level(METADATA_VERSION) < SECURITY_LEVEL => {
-                (false, ConfigError::MetadataVersion)
-            }
+            ConfigResource::BrokerDefault | ConfigResource::Planner => return Ok(()),
             ConfigResource::Group(name)
             | ConfigResource::ClientMetrics(name)
             | ConfigResource::User(name)

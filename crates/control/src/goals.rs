@@ -1,14 +1,7 @@
 //! How the planner's goals and pins are written to the metadata. The planner and operators' reassignments
 //! both change them.
 
-use klamm_metadata::{
-    ConfigResource, Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, PlannerFlags,
-};
-
-/// Whether `metadata.version` is high enough to store goals and [`PlannerFlags`].
-pub(crate) fn is_available(image: &MetadataImage) -> bool {
-    image.features.level(METADATA_VERSION) >= PLANNER_LEVEL
-}
+use klamm_metadata::{ConfigResource, Goal, MetadataImage, MetadataRecord, PlannerFlags};
 
 /// Returns the record that stores a goal.
 pub(crate) fn store(goal: Goal) -> MetadataRecord {
@@ -33,8 +26,6 @@ pub(crate) fn is_reached_factor(image: &MetadataImage, goal: Goal) -> bool {
     })
 }
 
-/// Returns the flags of a partition whose replicas an operator has chosen. The planner moves such a *pinned*
-/// partition only if it must.
-pub(crate) fn pinned(image: &MetadataImage) -> PlannerFlags {
-    PlannerFlags { is_pinned: is_available(image), planned_move: None }
-}
+/// The flags of a partition whose replicas an operator has chosen. The planner moves such a *pinned* partition only
+/// if it must.
+pub(crate) const PINNED: PlannerFlags = PlannerFlags { is_pinned: true, planned_move: None };

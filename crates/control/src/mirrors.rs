@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_metadata::{ConfigResource, DELETION_VERSION, MetadataImage, MetadataRecord};
+use klamm_metadata::{ConfigResource, MetadataImage, MetadataRecord};
 use klamm_types::{
     BrokerEpoch, BrokerId, MIRROR_PRODUCER_IDS, MIRROR_SOURCE, MIRROR_STATE, MirrorState, ProducerId,
     RECOVERY_SOURCE, TopicName, may_be_foreign,
@@ -28,13 +28,12 @@ pub(crate) fn is_mirror_setting(key: &str) -> bool {
 }
 
 /// Checks the settings of a new topic.
-pub(crate) fn check_new(
-    image: &MetadataImage,
-    topic: &TopicName,
-    settings: &Settings,
-) -> Result<(), ConfigValueError> {
+pub(crate) fn check_new(topic: &TopicName, settings: &Settings) -> Result<(), ConfigValueError> {
     if settings.contains_key(RECOVERY_SOURCE) {
-        return check_new_recovery(image, topic, settings);
+        if settings.contains_key(MIRROR_SOURCE) || settings.contains_key(MIRROR_STATE) {
+            return refuse(settings, RECOVERY_SOURCE, "a mirror cannot recover records");
+        }
+        return check_name(topic, settings, RECOVERY_SOURCE);
     }
     if !settings.keys().any(|key| is_mirror_setting(key)) {
         return Ok(());
@@ -54,30 +53,7 @@ pub(crate) fn check_new(
             format!("a mirror needs a source of 1 to {SOURCE_BYTES_MAX} bytes"),
         );
     }
-    // A broker of release 0.3.0 would let producers write to a mirror. This feature keeps such brokers out of
-    // the cluster, and cannot be lowered.
-    if image.features.level(DELETION_VERSION) == 0 {
-        let reason =
-            format!("it needs the feature {DELETION_VERSION}; raise it with `klamm cluster upgrade`");
-        return refuse(settings, MIRROR_STATE, reason);
-    }
     check_name(topic, settings, MIRROR_STATE)
-}
-
-fn check_new_recovery(
-    image: &MetadataImage,
-    topic: &TopicName,
-    settings: &Settings,
-) -> Result<(), ConfigValueError> {
-    if settings.contains_key(MIRROR_SOURCE) || settings.contains_key(MIRROR_STATE) {
-        return refuse(settings, RECOVERY_SOURCE, "a mirror cannot recover records");
-    }
-    // A broker of release 0.4.0 would let producers write to the topic.
-    if !image.features.is_finalized_for_0_5() {
-        let reason = format!("it needs {DELETION_VERSION} 2; raise it with `klamm cluster upgrade`");
-        return refuse(settings, RECOVERY_SOURCE, reason);
-    }
-    check_name(topic, settings, RECOVERY_SOURCE)
 }
 
 fn check_name(topic: &TopicName, settings: &Settings, key: &str) -> Result<(), ConfigValueError> {

@@ -13,7 +13,7 @@ mod election;
 mod from_backup;
 mod merge;
 
-use klamm_metadata::{HISTORY_LEVEL, METADATA_VERSION, MetadataImage, MetadataRecord, Timeline};
+use klamm_metadata::{MetadataImage, MetadataRecord, Timeline};
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, Offset, ProducerId, QuorumId, Timestamp};
 
 use crate::{
@@ -63,16 +63,11 @@ pub enum RestoreError {
          have acknowledged records in it"
     )]
     AnotherLeader { leader: BrokerId },
-    #[error("broker {broker} last ran a version that cannot use restored metadata")]
-    Unsupported { broker: BrokerId },
 }
 
 impl HasErrorCode for RestoreError {
     fn error_code(&self) -> ErrorCode {
-        match self {
-            Self::AnotherHistory { .. } | Self::AnotherLeader { .. } => ErrorCode::InvalidRequest,
-            Self::Unsupported { .. } => ErrorCode::UnsupportedVersion,
-        }
+        ErrorCode::InvalidRequest
     }
 }
 
@@ -91,23 +86,19 @@ impl<'a> RestoreControl<'a> {
         Self { image, next_offset }
     }
 
-    /// Returns the first records of a new active controller, or `None` if `metadata.version` does not allow
-    /// them.
+    /// Returns the first records of a new active controller.
     ///
     /// The controller cannot know whether its disk is an older copy, so it skips a random number of producer
     /// ids. No id is then given out twice, even before a broker has returned the lost metadata, or if no
     /// broker has it.
-    pub fn start_timeline(&self, randomness: &mut dyn Randomness) -> Option<ControlResult<()>> {
+    pub fn start_timeline(&self, randomness: &mut dyn Randomness) -> ControlResult<()> {
         let image = self.image;
-        if image.features.level(METADATA_VERSION) < HISTORY_LEVEL {
-            return None;
-        }
         let timeline = Timeline { started_at: Some(self.next_offset), ..next_timeline(&[image], randomness) };
         let mut records = vec![MetadataRecord::TimelineStarted(timeline)];
         if image.producer_ids.newest().is_some() || image.topics.topic_count() > 0 {
             records.extend(skip_producer_ids(image.producer_ids.end(), randomness));
         }
-        Some(ControlResult::atomic(records, ()))
+        ControlResult::atomic(records, ())
     }
 
     /// Merges the offered image into the quorum's image, unless the quorum's history includes it.
@@ -192,19 +183,14 @@ impl<'a> RestoreControl<'a> {
     }
 
     /// Returns the first image of a new quorum, with a new id, that replaces the lost quorum of this image.
-    pub fn recover(&self, randomness: &mut dyn Randomness) -> Result<MetadataImage, RestoreError> {
-        for broker in self.image.cluster.brokers() {
-            if broker.feature(METADATA_VERSION).is_none_or(|range| range.level_max < HISTORY_LEVEL) {
-                return Err(RestoreError::Unsupported { broker: broker.id });
-            }
-        }
+    pub fn recover(&self, randomness: &mut dyn Randomness) -> MetadataImage {
         let timeline = Timeline {
             restored_at: Some(self.next_offset),
             replaced_quorum: self.image.quorum_id,
             ..next_timeline(&[self.image], randomness)
         };
         let image = Merge::new(self.image, self.image).image(timeline, randomness);
-        Ok(MetadataImage { quorum_id: Some(QuorumId(random_id(randomness))), ..image })
+        MetadataImage { quorum_id: Some(QuorumId(random_id(randomness))), ..image }
     }
 }
 

@@ -234,7 +234,7 @@ impl ReplicationControl<'_> {
         schema.validate_together(&resource, &together).map_err(TopicError::Config)?;
         schema.validate_change(draft.image(), &resource, &together).map_err(TopicError::Config)?;
         crate::tier_control::check_settings(draft.image(), &name, &together).map_err(TopicError::Config)?;
-        mirrors::check_new(draft.image(), &name, &together).map_err(TopicError::Config)?;
+        mirrors::check_new(&name, &together).map_err(TopicError::Config)?;
         let room = RECORDS_PER_REQUEST_MAX.saturating_sub(draft.records.len() + 1 + topic.configs.len());
         let partitions = self.new_partitions(topic, placer, room)?;
         let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len());
@@ -341,7 +341,7 @@ impl ReplicationControl<'_> {
                 return Err(TopicError::NoActiveReplica { partition });
             }
             partitions.push(PartitionRegistration {
-                planner_flags: crate::goals::pinned(self.image),
+                planner_flags: crate::goals::PINNED,
                 ..PartitionRegistration::new(replicas, isr)
             });
         }

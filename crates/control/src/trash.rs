@@ -11,7 +11,7 @@ mod pauses;
 mod revival;
 mod undelete;
 
-use klamm_metadata::{DELETION_VERSION, MetadataImage, MetadataRecord, TrashedTopic};
+use klamm_metadata::{MetadataImage, MetadataRecord, TrashedTopic};
 use klamm_types::{BrokerId, ErrorCode, PartitionId, Timestamp, TopicId, TopicName, mutant};
 
 use crate::decision::draft::Draft;
@@ -25,8 +25,6 @@ pub use undelete::Undelete;
 /// Why the trash was not changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TrashError {
-    #[error("the cluster has no trash while {DELETION_VERSION} is 0; raise it with `klamm cluster upgrade`")]
-    Unavailable,
     #[error("the trash has no topic {name} with the id {id}")]
     Unknown { name: TopicName, id: TopicId },
     #[error("delete.topic.enable is false")]
@@ -55,7 +53,6 @@ fn more_partitions(count: usize) -> String {
 impl HasErrorCode for TrashError {
     fn error_code(&self) -> ErrorCode {
         match self {
-            Self::Unavailable => ErrorCode::UnsupportedVersion,
             Self::Unknown { .. } => ErrorCode::UnknownTopicId,
             Self::DeletionDisabled => ErrorCode::TopicDeletionDisabled,
             Self::NameTaken { .. } => ErrorCode::TopicAlreadyExists,
@@ -102,7 +99,7 @@ impl<'a> ReplicationControl<'a> {
     /// Erases a topic that exists or is in the trash.
     pub fn erase_topic(&self, id: TopicId, name: &TopicName) -> Result<ControlResult<()>, TrashError> {
         let mut records = Vec::new();
-        if self.image.has_trash() && self.image.topics.topic(id).is_some_and(|topic| topic.name == *name) {
+        if self.image.topics.topic(id).is_some_and(|topic| topic.name == *name) {
             // Brokers remove the files of a purged topic without `file.delete.delay.ms`.
             let sequence = self.image.trash.next_sequence();
             records.push(MetadataRecord::TopicTrashed { id, sequence, deleted_at: None });
@@ -146,9 +143,6 @@ impl<'a> ReplicationControl<'a> {
     }
 
     fn find_trashed(&self, id: TopicId, name: &TopicName) -> Result<&'a TrashedTopic, TrashError> {
-        if !self.image.has_trash() {
-            return Err(TrashError::Unavailable);
-        }
         let found = self.image.trash.topic(id).filter(|trashed| trashed.topic.name == *name);
         found.map(AsRef::as_ref).ok_or_else(|| TrashError::Unknown { name: name.clone(), id })
     }
@@ -159,9 +153,9 @@ pub(crate) fn has_objects(image: &MetadataImage, topic: TopicId) -> bool {
     image.tiers.of_topic(topic).any(|(_, pointer)| !pointer.is_empty())
 }
 
-/// Deletes the topics `ids`, into the trash if the cluster has one.
+/// Deletes the topics `ids`, into the trash unless its grace is zero.
 pub(crate) fn delete(draft: &mut Draft, ids: &[TopicId], now: Option<Timestamp>) {
-    if !draft.image().has_trash() || draft.image().trash_retention_ms() == 0 {
+    if draft.image().trash_retention_ms() == 0 {
         ids.iter().for_each(|id| draft.push(MetadataRecord::TopicDeleted { id: *id }));
         return;
     }

@@ -79,13 +79,10 @@ fn voters_of(membership: &Membership) -> impl Iterator<Item = Voter> {
 }
 
 /// The first image of a quorum that replaces the one of `lost`.
-///
-/// # Errors
-/// If a broker in `lost` could not follow it.
-pub fn recovered_image(lost: &MetadataImage) -> Result<MetadataImage, klamm_control::RestoreError> {
+pub fn recovered_image(lost: &MetadataImage) -> MetadataImage {
     let provenance = jumped(lost);
-    let image = RestoreControl::new(lost, provenance.last_offset).recover(&mut SystemRandomness)?;
-    Ok(MetadataImage { provenance, ..image })
+    let image = RestoreControl::new(lost, provenance.last_offset).recover(&mut SystemRandomness);
+    MetadataImage { provenance, ..image }
 }
 
 /// The first image of `quorum`, for a cluster that is [rebuilt from

@@ -30,7 +30,7 @@ pub struct Context {
 impl Context {
     /// Whether groups keep their positions in `topic` although it was deleted: it is in the trash, or is back.
     pub(crate) fn keeps_positions(&self, topic: TopicId) -> bool {
-        self.image.features.is_finalized_for_0_5() && self.image.live_or_trashed_topic(topic).is_some()
+        self.image.live_or_trashed_topic(topic).is_some()
     }
 }
 

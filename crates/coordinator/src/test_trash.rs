@@ -1,8 +1,7 @@
 //! Changes the trash of a metadata image as the controller does, for tests.
 
 use klamm_metadata::{
-    DELETION_VERSION, MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord,
-    PartitionRegistration, Undeletion,
+    MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord, PartitionRegistration, Undeletion,
 };
 use klamm_types::{BrokerId, LeaderEpoch, PartitionId, Timestamp, TopicId, TopicName};
 
@@ -18,11 +17,7 @@ pub(crate) struct TrashStep {
 
 impl TrashStep {
     pub(crate) fn new(image: &MetadataImage, wall: Timestamp) -> Self {
-        Self { delta: MetadataDelta::new(image.clone()), changes: TopicChanges::default(), wall }.level(2)
-    }
-
-    pub(crate) fn level(self, level: u16) -> Self {
-        self.with(&MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.into(), level })
+        Self { delta: MetadataDelta::new(image.clone()), changes: TopicChanges::default(), wall }
     }
 
     pub(crate) fn image(&self) -> &MetadataImage {

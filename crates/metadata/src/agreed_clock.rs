@@ -51,14 +51,12 @@ impl ClockVerdict {
         }
     }
 
-    /// Returns `None` for a controller that does not compare clocks.
-    pub fn from_pb(agreement: pb::ClockAgreement, time_ms: i64) -> Option<Self> {
+    pub fn from_pb(agreement: pb::ClockAgreement, time_ms: i64) -> Self {
         match agreement {
-            pb::ClockAgreement::Agreed => Some(Self::Agreed(Timestamp(time_ms))),
-            pb::ClockAgreement::Alone => Some(Self::Alone(Timestamp(time_ms))),
-            pb::ClockAgreement::TooFew => Some(Self::TooFew),
-            pb::ClockAgreement::Split => Some(Self::Split),
-            pb::ClockAgreement::Unspecified => None,
+            pb::ClockAgreement::Agreed => Self::Agreed(Timestamp(time_ms)),
+            pb::ClockAgreement::Alone => Self::Alone(Timestamp(time_ms)),
+            pb::ClockAgreement::TooFew | pb::ClockAgreement::Unspecified => Self::TooFew,
+            pb::ClockAgreement::Split => Self::Split,
         }
     }
 }

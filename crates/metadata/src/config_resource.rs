@@ -29,8 +29,7 @@ pub enum ConfigResource {
 }
 
 impl ConfigResource {
-    /// Whether the resource needs [`SECURITY_LEVEL`](crate::SECURITY_LEVEL), because older nodes cannot read
-    /// it.
+    /// Whether the resource holds credentials, ACLs or quotas instead of settings.
     pub const fn is_about_security(&self) -> bool {
         matches!(self, Self::User(_) | Self::Acls(_) | Self::Quota(_) | Self::DelegationToken(_))
     }

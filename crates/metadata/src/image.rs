@@ -28,11 +28,9 @@ pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
 pub use defaults::{DefaultsOwner, DeletionDefaults, UncleanDefault};
 pub use features::{
-    ACL_VERSION, DEAD_LETTERS_LEVEL, DELETION_VERSION, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL,
-    KLAMM_VERSION, METADATA_VERSION, METADATA_VERSION_LEVELS, MIGRATED_LEVELS, OFFLINE_REPLICAS_LEVEL,
-    PLANNER_LEVEL, QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, RELEASE_0_7_LEVEL, SECURITY_LEVEL, SHARE_VERSION,
-    STREAMS_VERSION, TIER_LEVEL, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
-    VALIDATION_VERSION, is_irreversible, is_network_acl, supported_features, validation_switch,
+    DEAD_LETTERS_LEVEL, FeaturesImage, GROUP_VERSION, KLAMM_VERSION, METADATA_VERSION,
+    METADATA_VERSION_LEVELS, MIGRATED_LEVELS, RELEASE_0_7_LEVEL, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTION_VERSION, is_irreversible, supported_features, validation_switch,
 };
 pub use goals::{Goal, NodeGoal};
 pub use history::{HistoryImage, HistoryPosition, Timeline};

@@ -46,20 +46,19 @@ pub use convert::{
     feature_from_pb, feature_to_pb, from_batch, recovery_from_pb, recovery_to_pb, to_batch,
 };
 pub use delta::{MetadataDelta, PartitionStep};
-pub use image::{
-    ACL_VERSION, AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL,
-    DELETION_VERSION, FeaturesImage, GROUP_VERSION, IndexedPattern, KLAMM_VERSION, METADATA_VERSION,
-    METADATA_VERSION_LEVELS, MetadataImage, MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage,
-    PartitionCounts, ProducerIdsImage, QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, RELEASE_0_7_LEVEL, SECURITY_LEVEL,
-    SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL,
-    UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, is_network_acl, supported_features, validation_switch,
-};
 pub use image::{AclChange, AclDifference, StoredAcl, Undeletion};
+pub use image::{
+    AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL, FeaturesImage,
+    GROUP_VERSION, IndexedPattern, KLAMM_VERSION, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,
+    MetadataProvenance, OfflineReplicasImage, PartitionCounts, ProducerIdsImage, RELEASE_0_7_LEVEL,
+    SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage, supported_features,
+    validation_switch,
+};
 pub use image::{BrokerFile, DefaultsOwner, DeletionDefaults, UncleanDefault};
-pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, RegistryFact};
-pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
+pub use image::{Goal, MirrorSettings, NodeGoal, RegistryFact};
+pub use image::{HistoryImage, HistoryPosition, Timeline};
 pub use image::{MIGRATED_LEVELS, MissingUpgradeStep, is_irreversible};
-pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
+pub use image::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub use image::{TrashImage, TrashedTopic};
 pub use image::{is_used_store_entry, unreadable_store_key, used_store_entry};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};

@@ -11,7 +11,7 @@ use klamm_client::mirror::{
 };
 use klamm_client::{ConfigEntry, TopicView};
 use klamm_protocol::Uuid;
-use klamm_types::{MirrorKey, PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{MirrorKey, PartitionId, TopicName, TopicPartition};
 
 use crate::item::{Item, ItemState};
 use crate::mirror::{Mirror, MirrorError};
@@ -74,11 +74,11 @@ pub(crate) struct Origin<'a> {
 }
 
 impl<'a> Origin<'a> {
-    /// Only the copiers of release 0.4.0 read the time.
-    pub(crate) fn text(cluster: &str, topic_id: Uuid, now: Timestamp) -> String {
-        format!("{cluster}/{topic_id}/{}", now.0)
+    pub(crate) fn text(cluster: &str, topic_id: Uuid) -> String {
+        format!("{cluster}/{topic_id}")
     }
 
+    /// Ignores the time that earlier releases have stored as a third part.
     pub(crate) fn parse(text: &'a str) -> Self {
         let mut parts = text.split('/');
         Self { cluster: parts.next().unwrap_or_default(), topic_id: parts.next().unwrap_or_default() }
@@ -339,7 +339,7 @@ pub(crate) mod tests {
     pub(crate) const SOURCE_ID: Uuid = Uuid([1; 16]);
 
     pub(crate) fn copy(cluster: &str, source_id: Uuid, state: MirrorState) -> MirrorTopic {
-        let source = Origin::text(cluster, source_id, Timestamp(0));
+        let source = Origin::text(cluster, source_id);
         MirrorTopic {
             name: TopicName::new("orders").unwrap(),
             id: Uuid([2; 16]),

@@ -9,7 +9,7 @@ use klamm_client::{ApiError, ClientError, ConfigOperation, ConfigResource, NewTo
 use klamm_protocol::ErrorCode;
 
 use crate::catalog::{Catalog, Origin, Pair, TOPICS_PER_REQUEST};
-use crate::mirror::{Mirror, MirrorError, now};
+use crate::mirror::{Mirror, MirrorError};
 use crate::notes::Notes;
 use crate::settings::{self, Settings};
 
@@ -55,10 +55,7 @@ pub(crate) async fn create(
         let settings = settings::read(&mirror.source, &names).await.map_err(MirrorError::Source)?;
         let topic = |pair: &Pair, is_minimal| {
             let mut configs = settings.get(pair.name.as_str())?.for_creation(&mirror.selection, is_minimal);
-            configs.push((
-                MIRROR_SOURCE.to_owned(),
-                Origin::text(&catalog.source_cluster, pair.source_id(), now()),
-            ));
+            configs.push((MIRROR_SOURCE.to_owned(), Origin::text(&catalog.source_cluster, pair.source_id())));
             configs.push((MIRROR_STATE.to_owned(), MirrorState::Mirroring.to_string()));
             Some(NewTopic {
                 partitions: i32::try_from(pair.partition_count().min(GROWTH_MAX)).ok(),

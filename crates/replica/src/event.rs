@@ -134,14 +134,11 @@ pub struct FetchedRecords {
     pub high_watermark: Offset,
     /// The leader's first offset.
     pub log_start_offset: Offset,
-    /// The leader's log end. It is `None` from a leader of an older version (message format 1), which takes
-    /// the offset of a fetch as acknowledged, and not its flushed offset.
-    pub leader_end_offset: Option<Offset>,
 }
 
 impl Hash for FetchedRecords {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.end_offset, self.high_watermark, self.log_start_offset, self.leader_end_offset).hash(state);
+        (self.end_offset, self.high_watermark, self.log_start_offset).hash(state);
         for start in &self.epoch_starts {
             (start.epoch, start.start_offset).hash(state);
         }

@@ -69,15 +69,16 @@ pub(crate) struct Follower {
     /// The leader's high watermark in its last response. The follower adopts it once its log is flushed up to
     /// it.
     leader_high_watermark: Offset,
-    /// The leader's log end in its last response, if it sends one.
-    leader_end_offset: Option<Offset>,
+    /// Whether to fetch although records wait for their flush, so that the next flush can begin when this one ends.
+    /// It is false until this leader has accepted a fetch.
+    may_fetch_ahead: bool,
 }
 
 /// Leaves out the retry timing.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.leader, self.epoch, self.leader_high_watermark).hash(state);
-        self.leader_end_offset.hash(state);
+        self.may_fetch_ahead.hash(state);
         std::mem::discriminant(&self.fetch).hash(state);
         if let FetchState::Outstanding(outstanding) = self.fetch {
             outstanding.hash(state);
@@ -101,7 +102,7 @@ impl Follower {
             fetch: FetchState::Ready,
             failures: 0,
             leader_high_watermark,
-            leader_end_offset: None,
+            may_fetch_ahead: false,
         };
         let log = &partition.log;
         // Drop an epoch that this replica led without writing: the leader may have records of other epochs
@@ -175,7 +176,7 @@ impl Follower {
             lacks_until: partition.lacks_until,
         };
         match self.fetch {
-            FetchState::Ready if flushed_offset == offset || self.may_fetch_ahead() => {
+            FetchState::Ready if flushed_offset == offset || self.may_fetch_ahead => {
                 let id = FetchId(partition.next_id());
                 self.fetch = FetchState::Outstanding(OutstandingFetch { id, offset, flushed_offset });
                 step.push(Effect::Fetch { id, leader, fetch });
@@ -186,16 +187,6 @@ impl Follower {
             }
             _ => {}
         }
-    }
-
-    /// Whether to fetch although records wait for their flush, so that the next flush can begin when this one
-    /// ends.
-    ///
-    /// A follower never does so if its leader sends no log end, since such a leader (of an older version)
-    /// would take the fetched offset as acknowledged. One process leads for a whole leader epoch, so the
-    /// leader's version cannot change during a fetch.
-    fn may_fetch_ahead(&self) -> bool {
-        self.leader_end_offset.is_some()
     }
 
     pub(crate) fn on_fetch_answered(
@@ -321,7 +312,7 @@ impl Follower {
     }
 
     fn adopt_bounds(&mut self, records: &FetchedRecords, partition: &mut Partition, step: &mut Step<'_>) {
-        self.leader_end_offset = records.leader_end_offset;
+        self.may_fetch_ahead = true;
         self.leader_high_watermark.advance_to(records.high_watermark);
         self.advance_high_watermark(partition, step);
         let log_start_offset = records.log_start_offset.min(partition.log.high_watermark);

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use klamm_types::{LeaderEpoch, MirrorState, Offset};
 
-pub use progress::{MirrorLag, MirrorProgress, SourceReport};
+pub use progress::{MirrorLag, MirrorProgress};
 
 /// The offsets in a copier's request for one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -38,7 +38,7 @@ pub struct TrafficLimits {
 }
 
 /// The longest HTTP/2 frame that the caller accepts on an urgent connection. The server recognises such a connection
-/// by this value, and a server of an older release sees an ordinary setting.
+/// by this value.
 pub(crate) const URGENT_FRAME_BYTES_MAX: u32 = 48 << 10;
 
 const MIB: u32 = 1 << 20;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use klamm_client::mirror::{self, MIRROR_SOURCE, MIRROR_STATE, MirrorAdmin, MirrorAppend, MirrorState};
 use klamm_client::{Admin, NewTopic};
 use klamm_tests::cluster::wait_for;
-use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
+use klamm_types::{MirrorFailure, Offset, PartitionId, TopicName, TopicPartition};
 
 use super::browser::Browser;
 use super::{DRAWN, HOSTILE};
@@ -28,12 +28,11 @@ pub(crate) async fn create(admin: &Admin) {
     };
     admin.create_topics(&[topic], false).await.unwrap().pop().unwrap().1.unwrap();
     let id = admin.wait_for_leaders("copied").await.unwrap().topic_id;
-    for (number, failure) in [(0, None), (1, Some(format!("diverged: {HOSTILE}")))] {
+    for number in [0, 1] {
         let at = TopicPartition::new(TopicName::new("copied").unwrap(), PartitionId(number));
         let report = [MirrorAppend {
             expected_end: Some(Offset(0)),
             source_end: Some(Offset(600)),
-            failure,
             ..MirrorAppend::probe(at.clone(), id, SOURCE.into())
         }];
         let attempt = async || {
@@ -45,6 +44,11 @@ pub(crate) async fn create(admin: &Admin) {
         };
         wait_for("the report of a copier", PATIENCE, attempt).await.unwrap();
     }
+    let failure = MirrorFailure::new(&format!("diverged: {HOSTILE}"), None);
+    let mirrors = MirrorAdmin::new(admin.clone());
+    let written = mirrors
+        .update_record(|record| record.partition_mut(id, PartitionId(1)).failure = Some(failure.clone()));
+    assert!(written.await.unwrap());
 }
 
 pub(crate) async fn a_mirror_shows_its_lag_and_its_failures(browser: &Browser, admin: &Admin) {

@@ -75,7 +75,7 @@ impl TransactionsRpc for TransactionService {
         let attempt = |epoch: &i32| MarkerAttempt { sender, generation, leader_epoch: LeaderEpoch(*epoch) };
         let mut markers = Vec::with_capacity(request.markers.len());
         for marker in &request.markers {
-            let attempts = marker.leader_epochs.iter().map(attempt).map(Some).chain(std::iter::repeat(None));
+            let attempts = marker.leader_epochs.iter().map(attempt);
             let partitions = marker.partitions.iter().map(partition).collect::<Result<Vec<_>, _>>()?;
             let partitions: Vec<_> = partitions.into_iter().zip(attempts).collect();
             let marker = Marker {
@@ -89,7 +89,8 @@ impl TransactionsRpc for TransactionService {
         let writer = &self.transactions.markers;
         let outcomes = join_all(markers.iter().map(|(marker, partitions)| async {
             let written =
-                join_all(partitions.iter().map(|(at, attempt)| writer.write(*marker, at, *attempt))).await;
+                join_all(partitions.iter().map(|(at, attempt)| writer.write(*marker, at, Some(*attempt))))
+                    .await;
             pb::MarkerOutcomes { partitions: written.into_iter().map(|one| outcome(one) as i32).collect() }
         }));
         Ok(Response::new(pb::WriteMarkersResponse { markers: outcomes.await }))

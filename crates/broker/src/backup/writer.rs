@@ -148,12 +148,10 @@ impl Backups {
         Ok(key_error)
     }
 
-    /// How long a backup waits for the copy of the schemas. A leader of 0.3.0 copies them only once in a
-    /// backup interval.
+    /// How long a backup waits for the copy of the schemas.
     fn schema_patience(&self) -> Duration {
-        let limits = self.tier.limits();
-        let tasks_ms = limits.task_interval_ms.saturating_mul(2).saturating_add(SCHEMA_UPLOAD_MS);
-        Duration::from_millis(limits.backup_interval_ms.saturating_add(tasks_ms).unsigned_abs())
+        let tasks_ms = self.tier.limits().task_interval_ms.saturating_mul(2);
+        Duration::from_millis(tasks_ms.saturating_add(SCHEMA_UPLOAD_MS).unsigned_abs())
     }
 }
 

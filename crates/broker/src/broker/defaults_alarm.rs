@@ -1,8 +1,7 @@
 //! The alarms of a broker whose own defaults differ from the cluster's.
 
 use klamm_metadata::{
-    BrokerFile, ConfigResource, DELETION_VERSION, DefaultsOwner, DeletionDefaults, MetadataImage, MinIsr,
-    RELEASE_0_5_LEVEL, UncleanDefault,
+    BrokerFile, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MinIsr, UncleanDefault,
 };
 use klamm_types::{Alarm, AlarmCode, BrokerId};
 
@@ -26,7 +25,7 @@ pub(super) fn differing_defaults(image: &MetadataImage, broker: BrokerId, file: 
     // During a rolling change some broker still has the cluster's value.
     let of_no_broker = of_brokers.iter().copied().fold(applied, DeletionDefaults::without);
     let not_applied = differing.only_those_of(of_no_broker.without(of_all));
-    let is_line_ignored = image.features.is_finalized_for_0_5() && !not_applied.without_built_in().is_empty();
+    let is_line_ignored = !not_applied.without_built_in().is_empty();
     let fails_health =
         is_line_ignored || keeps_for_removed_broker(image, applied.only_those_of(not_applied), &of_brokers);
     // The command of an alarm must delete nothing, and must not override a longer retention that a broker sets.
@@ -86,20 +85,17 @@ fn of_registered_brokers(image: &MetadataImage) -> Vec<DeletionDefaults> {
 }
 
 /// Whether one of the `applied` values keeps more than all brokers ask for, and is not that of a restored backup.
-/// While an older broker is registered, this is false, so that the health check lets its upgrade go on.
+/// This is false until all brokers have reported their files.
 fn keeps_for_removed_broker(
     image: &MetadataImage,
     applied: DeletionDefaults,
     of_brokers: &[DeletionDefaults],
 ) -> bool {
-    let is_upgraded = image.cluster.brokers().all(|broker| {
-        broker.feature(DELETION_VERSION).is_some_and(|range| range.supports(RELEASE_0_5_LEVEL))
-            && image.reported_file(broker.id).is_some()
-    });
+    let knows_all_files = image.cluster.brokers().all(|broker| image.reported_file(broker.id).is_some());
     let restored = image.reported_defaults().filter(|(owner, _)| *owner == DefaultsOwner::Restored);
     let wanted = of_brokers.iter().copied().chain(restored.map(|(_, values)| values));
     let longest = wanted.fold(DeletionDefaults::default(), DeletionDefaults::longest);
-    is_upgraded && !applied.of_retention().beyond(longest).is_empty()
+    knows_all_files && !applied.of_retention().beyond(longest).is_empty()
 }
 
 /// An operator may not expect that the setting of one broker has `extended` the retention of the whole cluster.
@@ -169,8 +165,7 @@ fn described(values: DeletionDefaults) -> String {
 #[cfg(test)]
 mod tests {
     use klamm_metadata::{
-        BrokerRegistration, ClusterStateKey, DirectoryId, FeatureRange, IncarnationId, MetadataDelta,
-        MetadataRecord,
+        BrokerRegistration, ClusterStateKey, DirectoryId, IncarnationId, MetadataDelta, MetadataRecord,
     };
     use klamm_types::BrokerEpoch;
 
@@ -188,7 +183,7 @@ mod tests {
         MetadataRecord::ConfigChanged { resource, key: key.to_owned(), value: Some(value.to_owned()) }
     }
 
-    fn cluster(level: u16, level_max: u16, own: &str, origin: DefaultsOwner, applied: &str) -> MetadataDelta {
+    fn cluster(is_stored: bool, own: &str, origin: DefaultsOwner, applied: &str) -> MetadataDelta {
         let registration = BrokerRegistration {
             id: BROKER,
             epoch: BrokerEpoch(1),
@@ -196,18 +191,17 @@ mod tests {
             directory: DirectoryId([2; 16]),
             endpoints: Vec::new(),
             rack: None,
-            features: vec![FeatureRange { name: DELETION_VERSION.into(), level_min: 0, level_max }],
+            features: Vec::new(),
             fenced: false,
             shutting_down: false,
             cordoned: false,
             heard_in: None,
         };
         let mut delta = MetadataDelta::new(MetadataImage::empty());
-        delta.replay(&MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.into(), level }).unwrap();
         delta.replay(&MetadataRecord::BrokerRegistered(registration)).unwrap();
         delta.replay(&file(own).record(BROKER)).unwrap();
         delta.replay(&file(applied).values.record(origin)).unwrap();
-        if level == RELEASE_0_5_LEVEL {
+        if is_stored {
             let key = ClusterStateKey::ClusterDefaults.text();
             delta.replay(&setting(ConfigResource::Planner, key, &file(applied).to_string())).unwrap();
         }
@@ -216,8 +210,8 @@ mod tests {
 
     /// Whether health fails for a broker with the line `own`, while the line `applied` of `origin` holds. Also
     /// checks that the alarm's command ends the alarm.
-    fn fails(level: u16, level_max: u16, own: &str, origin: DefaultsOwner, applied: &str) -> bool {
-        let mut delta = cluster(level, level_max, own, origin, applied);
+    fn fails(is_stored: bool, own: &str, origin: DefaultsOwner, applied: &str) -> bool {
+        let mut delta = cluster(is_stored, own, origin, applied);
         let alarm = differing_defaults(delta.image(), BROKER, file(own)).remove(0);
         let command = alarm.fields.command.as_deref().unwrap();
         let (key, value) =
@@ -228,17 +222,17 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_brokers_longer_retention_fails_health_at_both_levels() {
-        for level in [1, 2] {
-            assert!(fails(level, 2, "", REMOVED, FOREVER));
-            assert!(fails(level, 2, "log.retention.bytes=5", REMOVED, ""));
+    fn a_removed_brokers_longer_retention_fails_health() {
+        for is_stored in [false, true] {
+            assert!(fails(is_stored, "", REMOVED, FOREVER));
+            assert!(fails(is_stored, "log.retention.bytes=5", REMOVED, ""));
         }
     }
 
     #[test]
     fn a_dynamic_setting_that_extends_retention_is_one_warning() {
         for (key, value) in [("log.retention.ms", "-1"), ("log.cleanup.policy", "compact")] {
-            let mut delta = cluster(2, 2, "", REMOVED, "");
+            let mut delta = cluster(true, "", REMOVED, "");
             delta.replay(&setting(ConfigResource::Broker(BROKER), key, value)).unwrap();
             let [alarm] = &differing_defaults(delta.image(), BROKER, file(""))[..] else {
                 panic!("one alarm")
@@ -252,12 +246,11 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_a_restore_and_a_value_that_keeps_nothing_longer_only_warn() {
-        assert!(!fails(1, 1, "", REMOVED, FOREVER));
-        assert!(!fails(2, 2, "", REMOVED, "log.retention.ms=5"));
-        for level in [1, 2] {
-            assert!(!fails(level, 2, "", DefaultsOwner::Restored, FOREVER));
-            assert!(!fails(level, 2, "", REMOVED, "min.insync.replicas=2"));
+    fn a_restore_and_a_value_that_keeps_nothing_longer_only_warn() {
+        assert!(!fails(true, "", REMOVED, "log.retention.ms=5"));
+        for is_stored in [false, true] {
+            assert!(!fails(is_stored, "", DefaultsOwner::Restored, FOREVER));
+            assert!(!fails(is_stored, "", REMOVED, "min.insync.replicas=2"));
         }
     }
 }

@@ -85,7 +85,7 @@ impl<'a> LoadReporter<'a> {
                 searched_alarms = Some(last.at);
                 (self.search_alarms)();
             }
-            // A failed report is not retried, since the next one follows. Older controllers take none.
+            // A failed report is not retried, since the next one follows.
             if let Ok(response) = self.controller.call(report, REQUEST_TIMEOUT).await {
                 self.move_throttle.set_rate(response.move_bytes_per_second);
                 complete_due = if response.wants_complete { last.at } else { complete_due };

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
 use klamm_metadata::{
-    BrokerRegistration, DirectoryId, Endpoint, IncarnationId, METADATA_VERSION, MetadataRecord,
-    PartitionRegistration, SecurityProtocol,
+    BrokerRegistration, DirectoryId, Endpoint, IncarnationId, MetadataRecord, PartitionRegistration,
+    SecurityProtocol,
 };
 use klamm_rpc::{ChannelPool, KnownQuorum};
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, PartitionId, TopicId, TopicName};
@@ -25,10 +25,6 @@ fn endpoint() -> Endpoint {
         port: 9092,
         security_protocol: SecurityProtocol::Plaintext,
     }
-}
-
-fn level(level: u16) -> MetadataRecord {
-    MetadataRecord::FeatureLevelSet { name: METADATA_VERSION.to_owned(), level }
 }
 
 fn registered(epoch: i64) -> MetadataRecord {
@@ -52,9 +48,9 @@ pub(crate) fn registration(epoch: i64) -> BrokerRegistration {
 }
 
 /// A controller whose metadata assigns partitions of one topic to the broker, registered under epoch 0.
-pub(crate) async fn controller(at_level: u16, partitions: i32) -> FakeController {
+pub(crate) async fn controller(partitions: i32) -> FakeController {
     let mut script = Script { broker_epoch: 0, ..Script::default() };
-    script.commit(&[level(at_level), registered(0)]);
+    script.commit(&[registered(0)]);
     let name = TopicName::new("orders").unwrap();
     let mut records = vec![MetadataRecord::TopicCreated { id: TOPIC, name }];
     records.extend((0..partitions).map(|partition| MetadataRecord::PartitionCreated {
@@ -126,7 +122,7 @@ fn reported(report: &pb::ReportOfflineReplicasRequest) -> BTreeSet<i32> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_fails_is_reported_until_that_is_answered_and_the_broker_goes_on() {
-    let controller = controller(4, 6).await;
+    let controller = controller(6).await;
     let disk = MemoryFs::new();
     let broker = start(&controller, &disk).await;
     until_hosted(&broker, 6).await;
@@ -154,7 +150,7 @@ async fn a_directory_that_fails_is_reported_until_that_is_answered_and_the_broke
 /// Otherwise it would be elected for partitions that it cannot serve, or count as an empty replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_misses_a_directory_stays_fenced_until_it_has_said_so() {
-    let controller = controller(4, 4).await;
+    let controller = controller(4).await;
     let disk = MemoryFs::new();
     let broker = start(&controller, &disk).await;
     until_hosted(&broker, 4).await;
@@ -186,7 +182,7 @@ async fn a_broker_that_misses_a_directory_stays_fenced_until_it_has_said_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offline_replicas_are_reported_again_after_a_new_registration() {
-    let controller = controller(4, 4).await;
+    let controller = controller(4).await;
     let broker = start(&controller, &MemoryFs::new()).await;
     until_hosted(&broker, 4).await;
     let lost = partitions_in(&broker, "/two");
@@ -223,7 +219,7 @@ async fn offline_replicas_are_reported_again_after_a_new_registration() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_replicas_are_reported_in_parts() {
-    let controller = controller(4, 2_100).await;
+    let controller = controller(2_100).await;
     let broker = start(&controller, &MemoryFs::new()).await;
     until_hosted(&broker, 2_100).await;
     let lost = partitions_in(&broker, "/two");

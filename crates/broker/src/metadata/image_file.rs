@@ -1,8 +1,7 @@
 //! An image of the metadata in a file: a line that names the format, a CRC-32C, and a `StoredImage`.
 //!
 //! A broker appends later changes as further fields of that message, syncs them, and then updates the checksum. So
-//! the valid part of a file is the sequence of fields that has its checksum. That checksum is inverted, so that 0.5.0
-//! rejects the file instead of ignoring its changes.
+//! the valid part of a file is the sequence of fields that has its checksum. It is inverted in a file with changes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -164,7 +163,7 @@ mod tests {
         }
         assert!(read(after[..before.len()].to_vec()).is_err(), "it has lost a change");
         let (crc, body) = after[FORMAT.len()..].split_first_chunk().unwrap();
-        assert_ne!(u32::from_be_bytes(*crc), crc32c::crc32c(body), "earlier releases must reject it");
+        assert_ne!(u32::from_be_bytes(*crc), crc32c::crc32c(body));
         let large = [change(3, set("e", 21_000)), change(4, set("f", 21_000))].concat();
         assert!(written.append(&fs, large).is_none());
     }

@@ -10,8 +10,7 @@ use klamm_log::AppendError as LogAppendError;
 use klamm_metadata::MetadataImage;
 use klamm_record::{BatchHeader, Batches};
 use klamm_replica::mirror::{
-    MirrorError, MirrorLag, MirrorProgress, MirrorRequest, MirrorWrite, SourceReport, awaited_offsets,
-    is_discarded,
+    MirrorError, MirrorLag, MirrorProgress, MirrorRequest, MirrorWrite, awaited_offsets, is_discarded,
 };
 use klamm_replica::{Acks, AppendError, AppendId, AppendRequest, Event};
 use klamm_types::{LeaderEpoch, MirrorRefusal, MirrorState, Offset, ProducerId};
@@ -32,7 +31,8 @@ pub struct MirrorAppend {
     pub source_start: Option<Offset>,
     /// Whole batches with the offsets of the source, or nothing.
     pub records: Bytes,
-    pub report: SourceReport,
+    /// The high watermark of the source. A request without it is not from a running copier.
+    pub source_end: Option<Offset>,
     /// How long the commit may take.
     pub timeout: Duration,
 }
@@ -92,7 +92,7 @@ impl PartitionHandle {
     /// Writes a copier's batches at their offsets, in the order of the calls. Returns without waiting for
     /// followers or for a sync of the disk.
     pub fn append_mirrored(&self, append: MirrorAppend) -> PendingMirrorAppend {
-        let MirrorAppend { source, expected_end, source_start, records, report, timeout } = append;
+        let MirrorAppend { source, expected_end, source_start, records, source_end, timeout } = append;
         let first_offset = BatchHeader::parse(&records).ok().map(|first| first.base_offset());
         let request = MirrorRequest { expected_end, source_start, first_offset };
         let pending =
@@ -100,9 +100,11 @@ impl PartitionHandle {
         if self.shared.log.config().mirror.source.as_ref() != Some(&source) {
             return pending(None, Err(MirrorError::OtherSource.into()));
         }
-        self.with_progress(|progress| {
-            progress.on_report(self.now(), self.shared.log.high_watermark(), report);
-        });
+        if let Some(end) = source_end {
+            self.with_progress(|progress| {
+                progress.on_report(self.now(), self.shared.log.high_watermark(), end);
+            });
+        }
         let mut count = 0;
         let verified = Batches::new(&records).try_for_each(|batch| {
             let batch = batch?;
@@ -257,8 +259,8 @@ impl PartitionHandle {
     pub fn mirror_status(&self, image: &MetadataImage) -> Option<MirrorLag> {
         let lag = self.mirror_lag()?;
         let record = image.mirrored_partition(self.topic_id(), self.partition().partition);
-        let recorded = record.and_then(|record| record.failure).map(|failure| failure.text);
-        Some(MirrorLag { failure: recorded.or(lag.failure), ..lag })
+        let failure = record.and_then(|record| record.failure).map(|failure| failure.text);
+        Some(MirrorLag { failure, ..lag })
     }
 
     fn with_progress<T>(&self, apply: impl FnOnce(&mut MirrorProgress) -> T) -> Option<T> {

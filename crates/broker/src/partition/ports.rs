@@ -50,8 +50,6 @@ pub enum FetchOutcome {
         high_watermark: Offset,
         /// The leader's first offset.
         log_start_offset: Offset,
-        /// The leader's log end, if it sends one.
-        log_end_offset: Option<Offset>,
         /// The end of the last tombstone or marker that the leader had removed when it had read the records.
         removed_end: Offset,
         /// No producer waits for the records.

@@ -107,7 +107,7 @@ impl PartitionHandle {
     fn fetch_answer(&self, outcome: FetchOutcome) -> (FetchResponse, StepIo) {
         let is_acknowledged_unflushed =
             matches!(outcome, FetchOutcome::Records { is_acknowledged: true, .. });
-        let (mut records, high_watermark, log_start_offset, leader_end_offset, removed_end) = match outcome {
+        let (mut records, high_watermark, log_start_offset, removed_end) = match outcome {
             FetchOutcome::Rejected(rejection) => {
                 return (FetchResponse::Rejected(rejection), StepIo::default());
             }
@@ -119,10 +119,9 @@ impl PartitionHandle {
                 records,
                 high_watermark,
                 log_start_offset,
-                log_end_offset,
                 removed_end,
                 is_acknowledged: _,
-            } => (records, high_watermark, log_start_offset, log_end_offset, removed_end),
+            } => (records, high_watermark, log_start_offset, removed_end),
         };
         let RemovalCheck::Continue { removed_end } = self.compacted().check(removed_end, high_watermark)
         else {
@@ -155,7 +154,6 @@ impl PartitionHandle {
             epoch_starts: surveyed.epoch_starts,
             high_watermark,
             log_start_offset,
-            leader_end_offset,
         };
         let io =
             StepIo { is_acknowledged_unflushed, ..StepIo::following(records, fetched_base, removed_end) };

@@ -27,7 +27,7 @@ use crate::supervision::essential;
 
 /// A follower of a broker with a slow disk is seconds behind. The partition takes no writes meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A successor that has neither called nor fetched for this long leads already, as 0.5.0 does.
+/// A successor that has neither called nor fetched for this long leads already, or is down.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 

@@ -1,9 +1,7 @@
 //! A complete broker leads, and gives up its leadership. The test plays the controller and the successor.
 
 use klamm_log::fs::MemoryFs;
-use klamm_metadata::{
-    BrokerRegistration, HISTORY_LEVEL, MetadataRecord, PartitionChanged, PartitionRegistration,
-};
+use klamm_metadata::{BrokerRegistration, MetadataRecord, PartitionChanged, PartitionRegistration};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_replica::{Acks, FollowerFetch};
 use klamm_types::{BrokerEpoch, Offset, PartitionId};
@@ -32,7 +30,7 @@ fn first_registration() -> PartitionRegistration {
 impl Leader {
     /// The leader has one record with `acks=1` that the successor lacks.
     async fn new() -> Self {
-        let controller = controller(HISTORY_LEVEL, 0).await;
+        let controller = controller(0).await;
         // A broker that shuts down is not pinged, so its link never counts as dead.
         let successor = BrokerRegistration {
             id: SUCCESSOR,

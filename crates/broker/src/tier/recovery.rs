@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::context::TierContext;
 use super::disk_work::blocking;
 use super::error::BucketError;
-use crate::partition::{AppendFailure, MirrorAppend, PartitionHandle, SourceReport};
+use crate::partition::{AppendFailure, MirrorAppend, PartitionHandle};
 
 /// A step begins no chunk after this time.
 const STEP: Duration = Duration::from_secs(1);
@@ -194,7 +194,7 @@ fn probe(request: &RecoveryRequest) -> MirrorAppend {
         expected_end: None,
         source_start: None,
         records: Bytes::new(),
-        report: SourceReport::default(),
+        source_end: None,
         timeout: COMMIT_TIMEOUT,
     }
 }

@@ -206,7 +206,7 @@ async fn a_raised_fetch_size_brings_more_than_a_mebibyte_per_round_trip() {
 
     let records = HandFollower::open(&cluster, 8 << 20, 0).await.next_records().await;
     assert_eq!((records.batches.len(), records.continues), (log.len(), false));
-    assert_eq!(records.continuation, None, "a follower of an earlier release gives no credits");
+    assert_eq!(records.continuation, None, "this follower gives no credits");
 }
 
 /// Broker 2 as a follower of broker 1, with a test in place of its replica.

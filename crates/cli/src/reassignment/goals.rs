@@ -46,7 +46,7 @@ pub(crate) fn no_planner() -> Failure {
     let message = "this cluster has no planner".to_owned();
     Failure::Impossible {
         message,
-        hint: "once all nodes run this release of Klamm, `klamm cluster upgrade` turns it on",
+        hint: "only Klamm has one; with Apache Kafka, use kafka-reassign-partitions.sh",
     }
 }
 

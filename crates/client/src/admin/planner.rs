@@ -32,7 +32,7 @@ impl PlannerAdmin {
     }
 
     /// What the planner does and will do, with up to `moves_max` moves, if the goals changed as `assumed`. `None` if
-    /// the cluster has no planner: it is Apache Kafka, or its upgrade is not complete.
+    /// the cluster is Apache Kafka, which has no planner.
     pub async fn plan(&self, assumed: &[GoalChange], moves_max: u32) -> Result<Option<Plan>, ClientError> {
         let keys = assumed
             .iter()

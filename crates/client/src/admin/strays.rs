@@ -37,7 +37,7 @@ impl StrayLog {
         let response = admin.cluster.broker(broker).await?.call(&request).await?;
         let result = response.results.first().ok_or_else(malformed)?;
         if result.error_code == ErrorCode::InvalidRequest.code() {
-            let message = Some("listing stray logs needs Klamm 0.5.0 or later".to_owned());
+            let message = Some("only brokers of Klamm list their stray logs".to_owned());
             return Err(ApiError { code: ErrorCode::UnsupportedVersion, message }.into());
         }
         ApiError::check(result.error_code, result.error_message.as_deref())?;

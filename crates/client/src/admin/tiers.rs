@@ -105,7 +105,7 @@ impl TierAdmin {
     }
 
     /// Asks each broker, in parallel and for at most `limit`, for the tiered partitions that it leads of its topics.
-    /// Apache Kafka's brokers and older ones of Klamm report none.
+    /// Apache Kafka's brokers report none.
     pub async fn status(&self, topics: &BTreeMap<BrokerId, BTreeSet<String>>, limit: Duration) -> TierStatus {
         let ask = async |(broker, topics): (&BrokerId, &BTreeSet<String>)| {
             let timed_out = ApiError { code: ErrorCode::RequestTimedOut, message: None };

@@ -105,8 +105,7 @@ impl TrashAdmin {
         Self(admin)
     }
 
-    /// Lists the trash. The inner error says why the cluster has none: it is Apache Kafka, an older Klamm, or
-    /// its upgrade is not complete.
+    /// Lists the trash. The inner error says that the cluster has none, because it is Apache Kafka.
     pub async fn list(&self) -> Result<Result<Trash, String>, ClientError> {
         let resource = DescribeConfigsResource {
             resource_type: PrivateResource::Trash.code(),
@@ -118,8 +117,7 @@ impl TrashAdmin {
         self.0.look_up(&request, |response| Ok(decode(&response)?)).await
     }
 
-    /// Returns `None` if the cluster keeps only the records and settings of deleted topics.
-    pub async fn facts(&self, name: &str, id: TopicId) -> Result<Option<UndoFacts>, ClientError> {
+    pub async fn facts(&self, name: &str, id: TopicId) -> Result<UndoFacts, ClientError> {
         let resource = DescribeConfigsResource {
             resource_type: PrivateResource::Trash.code(),
             resource_name: format!("{name}/{id}"),
@@ -186,16 +184,10 @@ impl TrashAdmin {
 
 fn decode(response: &DescribeConfigsResponse) -> Result<Result<Trash, String>, ApiError> {
     let result = response.results.first().ok_or_else(malformed)?;
-    if let Err(error) = ApiError::check(result.error_code, result.error_message.as_deref()) {
-        return match error.code {
-            ErrorCode::UnsupportedVersion => Ok(Err(error.message.unwrap_or_default())),
-            // Both errors come only from a broker that does not know the resource type.
-            ErrorCode::InvalidRequest | ErrorCode::ClusterAuthorizationFailed => {
-                Ok(Err("the cluster has no trash, which needs Klamm 0.4.0 or later".to_owned()))
-            }
-            _ => Err(error),
-        };
+    if result.error_code == ErrorCode::InvalidRequest.code() {
+        return Ok(Err("the cluster has no trash, since it is not Klamm".to_owned()));
     }
+    ApiError::check(result.error_code, result.error_message.as_deref())?;
     let retention = result.configs.iter().find(|entry| entry.name == RETENTION);
     let retention_ms =
         retention.and_then(|entry| entry.value.as_deref()?.parse().ok()).ok_or_else(malformed)?;
@@ -214,12 +206,9 @@ fn decode(response: &DescribeConfigsResponse) -> Result<Result<Trash, String>, A
     Ok(Ok(Trash { retention_ms, topics: topics.collect::<Result<_, ApiError>>()? }))
 }
 
-fn decode_facts(response: &DescribeConfigsResponse) -> Result<Option<UndoFacts>, ApiError> {
+fn decode_facts(response: &DescribeConfigsResponse) -> Result<UndoFacts, ApiError> {
     let result = response.results.first().ok_or_else(malformed)?;
-    if let Err(error) = ApiError::check(result.error_code, result.error_message.as_deref()) {
-        let is_too_old = matches!(error.code, ErrorCode::UnsupportedVersion | ErrorCode::InvalidRequest);
-        return if is_too_old { Ok(None) } else { Err(error) };
-    }
+    ApiError::check(result.error_code, result.error_message.as_deref())?;
     let mut facts = UndoFacts::default();
     for entry in &result.configs {
         let value = entry.value.as_deref().unwrap_or_default();
@@ -234,7 +223,7 @@ fn decode_facts(response: &DescribeConfigsResponse) -> Result<Option<UndoFacts>,
             _ => {}
         }
     }
-    Ok(Some(facts))
+    Ok(facts)
 }
 
 fn parse_acl(text: &str) -> Option<AclBinding> {
@@ -267,12 +256,9 @@ mod tests {
 
     #[test]
     fn a_broker_that_does_not_know_the_resource_has_no_trash() {
-        for code in [ErrorCode::InvalidRequest, ErrorCode::ClusterAuthorizationFailed] {
-            let result =
-                DescribeConfigsResult { error_code: code.code(), ..DescribeConfigsResult::default() };
-            let response =
-                DescribeConfigsResponse { results: vec![result], ..DescribeConfigsResponse::default() };
-            assert!(decode(&response).unwrap().unwrap_err().contains("needs Klamm 0.4.0"));
-        }
+        let error_code = ErrorCode::InvalidRequest.code();
+        let results = vec![DescribeConfigsResult { error_code, ..DescribeConfigsResult::default() }];
+        let response = DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() };
+        assert!(decode(&response).unwrap().unwrap_err().contains("has no trash"));
     }
 }

@@ -35,8 +35,6 @@ pub struct MirrorAppend {
     pub source_start: Option<Offset>,
     /// The high watermark of the source, from which the leader computes the lag.
     pub source_end: Option<Offset>,
-    /// Why the copier cannot go on. The next request with a `source_end` and without a failure clears it.
-    pub failure: Option<String>,
 }
 
 impl MirrorAppend {
@@ -50,7 +48,6 @@ impl MirrorAppend {
             records: Bytes::new(),
             source_start: None,
             source_end: None,
-            failure: None,
         }
     }
 }
@@ -87,7 +84,7 @@ pub fn request(appends: &[MirrorAppend], timeout: Duration) -> ProduceRequest {
             expected_end: wire(append.expected_end),
             source_start: wire(append.source_start),
             source_end: wire(append.source_end),
-            failure: append.failure.clone(),
+            failure: None,
         };
         let partition_data = of_topic.iter().map(data).collect();
         request.topic_data.push(TopicProduceData {

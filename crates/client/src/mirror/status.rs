@@ -177,8 +177,7 @@ pub(super) fn describe(kind: PrivateResource, name: &str) -> DescribeConfigsRequ
 
 pub(super) fn entries(response: DescribeConfigsResponse) -> Result<Option<Vec<Entry>>, ApiError> {
     let result = response.results.into_iter().next().ok_or_else(malformed)?;
-    // Both errors mean that the broker does not know the resource type. A broker of release 0.3.0 checks the
-    // permission on the cluster before it looks at the type.
+    // Apache Kafka does not know the resource type, and the record needs a permission on the cluster.
     if [ErrorCode::InvalidRequest, ErrorCode::ClusterAuthorizationFailed]
         .map(ErrorCode::code)
         .contains(&result.error_code)

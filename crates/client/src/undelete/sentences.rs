@@ -12,7 +12,6 @@ impl Plan {
         let renamed = if new_name == name { String::new() } else { format!(" as {new_name}") };
         let mut effects =
             vec![format!("The topic {name} comes back{renamed} with its records and settings.")];
-        let Some(facts) = &self.facts else { return effects };
         let groups: Vec<_> = self.groups.iter().flatten().map(|one| one.group.as_str()).collect();
         effects.push(match &self.groups {
             None => "Its groups and queues get their positions back, but cannot be listed at the moment."
@@ -39,7 +38,7 @@ impl Plan {
             ));
         }
         if !self.request.keeps_acls {
-            let restored = facts.removed_acls.iter();
+            let restored = self.facts.removed_acls.iter();
             effects.extend(
                 restored.map(|acl| format!("A removed ACL comes back for this topic: {}.", shown(acl))),
             );
@@ -64,22 +63,15 @@ impl Plan {
                 brokers.join(", ")
             ));
         }
-        let Some(facts) = &self.facts else {
-            warnings.push(
-                "Until `klamm cluster upgrade` has raised the features, the positions of groups and removed ACLs do not come back, and retention applies at once."
-                    .to_owned(),
-            );
-            return warnings;
-        };
         if self.request.keeps_acls {
-            let removed = facts.removed_acls.iter();
+            let removed = self.facts.removed_acls.iter();
             warnings.extend(removed.map(|acl| format!("A removed ACL does not come back: {}.", shown(acl))));
         }
-        let added = facts.added_acls.iter().filter(|acl| acl.pattern.matches(&self.request.new_name));
+        let added = self.facts.added_acls.iter().filter(|acl| acl.pattern.matches(&self.request.new_name));
         warnings
             .extend(added.map(|acl| format!("An ACL from after the deletion applies too: {}.", shown(acl))));
         let Some(interim) = &self.interim else { return warnings };
-        if facts.is_compacted {
+        if self.facts.is_compacted {
             warnings.push(
                 "The topic is compacted, and will lack the newer values and tombstones of the one put aside. Let their source send those keys again."
                     .to_owned(),

@@ -18,8 +18,7 @@ pub struct ClockPoll {
 #[derive(Clone, Copy, Debug)]
 struct Report {
     uptime: Timestamp,
-    /// `None` for a broker of a release that reports no clock.
-    wall: Option<Timestamp>,
+    wall: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +28,7 @@ struct KnownClock {
 }
 
 impl ClockPoll {
-    pub fn on_heartbeat(&mut self, broker: BrokerId, uptime: Timestamp, wall: Option<Timestamp>) {
+    pub fn on_heartbeat(&mut self, broker: BrokerId, uptime: Timestamp, wall: Timestamp) {
         self.reports.insert(broker, Report { uptime, wall });
     }
 
@@ -49,8 +48,7 @@ impl ClockPoll {
         for broker in image.cluster.brokers().filter(|broker| broker.id != controller) {
             match self.reports.get(&broker.id).map(|report| (uptime.millis_since(report.uptime), report.wall))
             {
-                Some((_, None)) => {}
-                Some((age_ms @ ..=REPORT_AGE_MAX_MS, Some(wall))) => {
+                Some((age_ms @ ..=REPORT_AGE_MAX_MS, wall)) => {
                     clocks.push(KnownClock { wall: wall.plus_millis(age_ms), is_broker: true });
                 }
                 _ => missing += 1,

@@ -196,7 +196,7 @@ impl<'a> ClusterControl<'a> {
                 RecoveryVerdict::Lossy => Loss::Anything,
             };
             let newcomers = liveness.newcomers(self.now);
-            // A process of 0.5.0 has not said that it caches, so what its replacement says counts too.
+            // A registration that was stored before 0.6.0 does not say whether it cached, so the new one counts too.
             let write_caching =
                 self.config.write_caching || request.features.contains(&write_caching_feature());
             let config = ControlConfig { write_caching, ..self.config.clone() };

@@ -9,7 +9,7 @@ use klamm_types::{BrokerEpoch, BrokerId};
 
 use crate::decision::draft::Draft;
 use crate::partitions::settings::UNCLEAN_LEADER_ELECTION_ENABLE;
-use crate::{ControlConfig, ControlResult, cluster_defaults, configuration_control, goals};
+use crate::{ControlConfig, ControlResult, cluster_defaults, configuration_control};
 
 /// Decisions about the brokers' defaults, on one image.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ impl<'a> DefaultsControl<'a> {
         let is_current = self.image.cluster.broker(broker).is_some_and(|known| known.epoch == epoch);
         let is_stored = self.image.has_file(broker, file);
         let mut draft = Draft::new(self.image);
-        if is_current && !is_stored && !file.values.is_empty() && goals::is_available(self.image) {
+        if is_current && !is_stored && !file.values.is_empty() {
             let record = self.image.interpret(file).record(broker);
             let mut reported = Draft::new(self.image);
             reported.push(record.clone());
@@ -47,10 +47,8 @@ impl<'a> DefaultsControl<'a> {
     /// Follows all other changes, such as an upgrade, the first topic or the removal of a broker.
     pub fn reconcile(&self, config: &ControlConfig) -> ControlResult<()> {
         let mut draft = Draft::new(self.image);
-        if goals::is_available(self.image) {
-            follow_files(&mut draft, self.image, config);
-            forget_removed(&mut draft);
-        }
+        follow_files(&mut draft, self.image, config);
+        forget_removed(&mut draft);
         ControlResult::stepwise(draft.records, ())
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_metadata::{METADATA_VERSION, MetadataRecord, OFFLINE_REPLICAS_LEVEL, ReplicasOffline};
+use klamm_metadata::{MetadataRecord, ReplicasOffline};
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId};
 
 use crate::decision::draft::Draft;
@@ -48,20 +48,12 @@ pub enum OfflineReportError {
         /// The epoch in the report.
         epoch: BrokerEpoch,
     },
-    /// `UNSUPPORTED_VERSION`: some nodes do not support offline replicas yet. The broker requests to be
-    /// fenced instead.
-    #[error("{METADATA_VERSION} is {level}, but offline replicas need level {OFFLINE_REPLICAS_LEVEL}")]
-    UnsupportedLevel {
-        /// The finalized level.
-        level: u16,
-    },
 }
 
 impl HasErrorCode for OfflineReportError {
     fn error_code(&self) -> ErrorCode {
         match self {
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
-            Self::UnsupportedLevel { .. } => ErrorCode::UnsupportedVersion,
         }
     }
 }
@@ -82,10 +74,6 @@ impl ReplicationControl<'_> {
         let OfflineReport { broker, epoch, ref replicas, ref full } = *report;
         if self.image.cluster.broker(broker).is_none_or(|known| known.epoch != epoch) {
             return Err(OfflineReportError::StaleBrokerEpoch { broker, epoch });
-        }
-        let level = self.image.features.level(METADATA_VERSION);
-        if level < OFFLINE_REPLICAS_LEVEL && !replicas.is_empty() {
-            return Err(OfflineReportError::UnsupportedLevel { level });
         }
         let mut draft = Draft::new(self.image);
         let mut marked = BTreeSet::new();

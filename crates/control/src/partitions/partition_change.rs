@@ -53,11 +53,6 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     /// A proposal was accepted: write the record and increase the partition epoch even if nothing else
     /// changes. The leader recognises the result of its proposal by the epoch alone.
     pub(crate) always: bool,
-    /// Whether unclean elections are recorded: from `metadata.version` 2 on.
-    pub(crate) remembers_unclean: bool,
-    /// Whether some leader epochs are [reserved](next_leader_epoch): from the level on that allows restoring
-    /// a copy.
-    pub(crate) reserves_epochs: bool,
     /// `min.insync.replicas` changed: clear the ELR, which was chosen under the old minimum (KIP-966).
     pub(crate) forget_elr: bool,
     /// Brokers that serve already, but that clients may not reach for a moment. They are elected only if no
@@ -85,7 +80,7 @@ impl PartitionChangeBuilder<'_> {
             self.keep_eligible_replicas();
         }
         self.count_epochs()?;
-        if unclean && self.remembers_unclean {
+        if unclean {
             self.target.last_unclean_epoch = Some(self.target.leader_epoch);
         }
         check_partition(&self.target, self.min_isr);
@@ -260,10 +255,7 @@ impl PartitionChangeBuilder<'_> {
         let removed = old.replicas.iter().any(|replica| !target.replicas.contains(replica));
         if target.leader != old.leader || removed {
             let is_alone = target.isr.len() < target.effective_min_isr(self.min_isr);
-            let next = match self.reserves_epochs {
-                true => next_leader_epoch(old.leader_epoch, target.leader.filter(|_| is_alone)),
-                false => old.leader_epoch.next(),
-            };
+            let next = next_leader_epoch(old.leader_epoch, target.leader.filter(|_| is_alone));
             target.leader_epoch = next.expect("epochs-only-grow: leader epochs are used up");
         }
         target.partition_epoch =

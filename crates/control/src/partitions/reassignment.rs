@@ -106,7 +106,7 @@ impl ReplicationControl<'_> {
         trial
             .records
             .into_iter()
-            .chain(control.change_to(located, target, crate::goals::pinned(&image)))
+            .chain(control.change_to(located, target, crate::goals::PINNED))
             .for_each(|record| draft.push(record));
         Ok(())
     }

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_metadata::{
-    HISTORY_LEVEL, METADATA_VERSION, MetadataImage, MetadataRecord, MinIsr, PartitionRegistration,
-    TopicImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
-};
+use klamm_metadata::{MetadataImage, MetadataRecord, MinIsr, PartitionRegistration, TopicImage};
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
 use crate::ControlConfig;
@@ -113,8 +110,6 @@ impl<'a> ReplicationControl<'a> {
             lossy: None,
             crashed: None,
             always: false,
-            remembers_unclean: self.image.features.level(METADATA_VERSION) >= UNCLEAN_EPOCH_LEVEL,
-            reserves_epochs: self.image.features.level(METADATA_VERSION) >= HISTORY_LEVEL,
             forget_elr: false,
             newcomers: &[],
             without_store: self.without_store(located),
@@ -174,8 +169,7 @@ impl<'a> ReplicationControl<'a> {
             }
             Loss::Anything => true,
         };
-        let can_compare =
-            old.replicas.len() > 1 && self.image.features.level(METADATA_VERSION) >= UNVERIFIED_ELR_LEVEL;
+        let can_compare = old.replicas.len() > 1;
         builder.lossy = is_lossy.then_some(broker);
         builder.crashed = (loss == Loss::Tail && can_compare).then_some(broker);
         builder.newcomers = newcomers;

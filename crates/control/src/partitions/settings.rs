@@ -3,7 +3,7 @@
 use klamm_metadata::{ConfigResource, FeatureRange, MetadataImage, MinIsr, UncleanDefault};
 use klamm_types::{BrokerId, TopicName};
 
-use crate::{ControlConfig, goals};
+use crate::ControlConfig;
 
 /// The minimum ISR size for writes with `acks=all`.
 pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -47,8 +47,7 @@ pub(crate) fn unclean_election_enabled(
     match own.or_else(|| image.stored_default(UNCLEAN_LEADER_ELECTION_ENABLE)) {
         Some(text) => text.trim().eq_ignore_ascii_case("true"),
         None => {
-            config.unclean_leader_election_enable
-                && (image.unclean_default() == Some(UncleanDefault::Allowed) || !goals::is_available(image))
+            config.unclean_leader_election_enable && image.unclean_default() == Some(UncleanDefault::Allowed)
         }
     }
 }
@@ -58,8 +57,8 @@ pub fn write_caching_feature() -> FeatureRange {
     FeatureRange { name: DEFAULT_WRITE_CACHING.to_owned(), level_min: 0, level_max: 0 }
 }
 
-/// Whether the registered process of `broker` may acknowledge records of `topic` before it has flushed them. Brokers
-/// before 0.6.0 do not say what their file has, so the controller's file counts too.
+/// Whether the registered process of `broker` may acknowledge records of `topic` before it has flushed them. A
+/// registration that was stored before 0.6.0 does not say what the file had, so the controller's file counts too.
 pub(crate) fn write_caching(
     image: &MetadataImage,
     config: &ControlConfig,

@@ -9,7 +9,7 @@ use klamm_types::{BrokerEpoch, BrokerId};
 use crate::decision::draft::Draft;
 use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, Located};
-use crate::{ControlResult, OfflineReportError, ReplicationControl, goals};
+use crate::{ControlResult, OfflineReportError, ReplicationControl};
 
 /// A broker's report on whether it can read the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,7 +36,7 @@ impl ReplicationControl<'_> {
         }
         let mut draft = Draft::new(self.image);
         let is_marked = self.image.brokers_without_store().any(|marked| marked == broker);
-        if is_marked == reads && goals::is_available(self.image) {
+        if is_marked == reads {
             let value = (!reads).then(|| "true".to_owned());
             let key = unreadable_store_key(broker);
             draft.push(MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key, value });

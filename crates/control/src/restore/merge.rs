@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use klamm_metadata::{
-    BrokerRegistration, ConfigResource, HISTORY_LEVEL, LeaderRecovery, METADATA_VERSION, MetadataDelta,
-    MetadataImage, MetadataRecord, PartitionRegistration, Timeline, TopicImage, snapshot_records,
+    BrokerRegistration, ConfigResource, LeaderRecovery, MetadataDelta, MetadataImage, MetadataRecord,
+    PartitionRegistration, Timeline, TopicImage, snapshot_records,
 };
 use klamm_types::{BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
@@ -48,7 +48,7 @@ impl<'a> Merge<'a> {
     /// Returns the merged image, with `timeline` as its newest timeline.
     pub(super) fn image(&self, timeline: Timeline, randomness: &mut dyn Randomness) -> MetadataImage {
         let mut draft = Draft::new(&MetadataImage::empty());
-        let mut levels = BTreeMap::from([(METADATA_VERSION, HISTORY_LEVEL)]);
+        let mut levels: BTreeMap<&str, u16> = BTreeMap::new();
         for (name, level) in self.ours.features.levels().chain(self.theirs.features.levels()) {
             levels.entry(name).and_modify(|known| *known = level.max(*known)).or_insert(level);
         }

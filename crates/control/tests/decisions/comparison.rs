@@ -9,7 +9,6 @@ use crate::context::{Cluster, b, ids, name, state};
 /// Brokers 1 to 3 with the topic `t`, after they have crashed and were fenced in this order.
 fn crashed(min_isr: u16, replicas: &[i32]) -> Reports {
     let mut cluster = Cluster::new(3);
-    cluster.set_level(UNVERIFIED_ELR_LEVEL);
     cluster.topic("t", min_isr, &[replicas]);
     (1..=3).for_each(|id| cluster.die(id));
     Reports { cluster, received: LogReports::default() }
@@ -153,20 +152,9 @@ fn a_single_replica_and_an_unclean_election_do_not_wait() {
 #[test]
 fn a_replica_that_was_stopped_in_order_is_not_awaited() {
     let mut cluster = Cluster::new(2);
-    cluster.set_level(UNVERIFIED_ELR_LEVEL);
     cluster.topic("t", 1, &[&[1, 2]]);
     cluster.heartbeat_as(2, cluster.epoch(2), false, true).unwrap();
     let mut reports = Reports { cluster, received: LogReports::default() };
     reports.restart(1);
     assert_eq!(reports.report(1, &[(0, 0)], 8), Some((1, RecoveryKind::Compared)));
-}
-
-#[test]
-fn below_its_level_no_replica_is_unverified() {
-    let mut cluster = Cluster::new(3);
-    cluster.set_level(UNVERIFIED_ELR_LEVEL - 1);
-    cluster.topic("t", 2, &[&[1, 2, 3]]);
-    (1..=3).for_each(|id| cluster.die(id));
-    cluster.restart(2, RecoveryVerdict::CrashedDurable);
-    assert_eq!(cluster.partition("t", 0).leader, Some(b(2)));
 }

@@ -39,7 +39,7 @@ fn a_partition_without_an_isr_keeps_its_elr() {
     cluster.die(2);
     cluster.set_config(topic("t"), MIN_INSYNC_REPLICAS, "1").expect("legal");
     assert_eq!(state(&cluster.partition("t", 0)), (None, vec![], vec![1, 2], vec![]));
-    cluster.restart(1, RecoveryVerdict::CrashedDurable);
+    cluster.start(1);
     assert_eq!(state(&cluster.partition("t", 0)), (Some(1), vec![1], vec![], vec![]));
 }
 

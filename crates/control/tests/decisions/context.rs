@@ -313,12 +313,6 @@ impl Cluster {
         self.commit(result);
     }
 
-    /// Sets the finalized level of `metadata.version`.
-    pub fn set_level(&mut self, level: u16) {
-        let level = MetadataRecord::FeatureLevelSet { name: METADATA_VERSION.to_owned(), level };
-        self.commit(ControlResult::atomic(vec![level], ()));
-    }
-
     /// Broker `id`'s report that its replicas of these partitions are offline.
     pub fn offline_report(&self, id: i32, partitions: &[(&str, i32)]) -> OfflineReport {
         let replica = |(topic, partition): &(&str, i32)| OfflineReplica {

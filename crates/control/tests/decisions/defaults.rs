@@ -13,6 +13,8 @@ const BUILT_IN: &str = "604800000";
 /// The value of a file that lacks the line.
 const OMITTED: &str = "";
 const ALL: ConfigResource = ConfigResource::BrokerDefault;
+/// A broker that never reports its file.
+const SILENT: i32 = 9;
 
 /// A cluster whose brokers' files have only one setting.
 struct Files {
@@ -21,17 +23,24 @@ struct Files {
 }
 
 impl Files {
-    /// The brokers from 1 on have these `values`, at this `level` of `klamm.deletion.version`.
-    fn without_topic(level: u16, setting: &'static str, values: &[&str]) -> Self {
+    /// The brokers from 1 on have these `values`.
+    fn without_topic(setting: &'static str, values: &[&str]) -> Self {
         let mut files = Self { cluster: Cluster::new(2), setting };
-        files.cluster.set_level(PLANNER_LEVEL);
-        files.upgrade(level);
         files.start_all(values);
         files
     }
 
-    fn new(level: u16, setting: &'static str, values: &[&str]) -> Self {
-        let mut files = Self::without_topic(level, setting, values);
+    fn new(setting: &'static str, values: &[&str]) -> Self {
+        let mut files = Self::without_topic(setting, values);
+        files.create_topic();
+        files
+    }
+
+    /// A cluster from before it stored values of its own. It stores none until [`SILENT`] is removed.
+    fn migrating(setting: &'static str, values: &[&str]) -> Self {
+        let mut files = Self::without_topic(setting, &[]);
+        files.cluster.start(SILENT);
+        files.start_all(values);
         files.create_topic();
         files
     }
@@ -71,12 +80,6 @@ impl Files {
         self.reconcile();
     }
 
-    fn upgrade(&mut self, level: u16) {
-        let record = MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level };
-        self.cluster.commit(ControlResult::atomic(vec![record], ()));
-        self.reconcile();
-    }
-
     /// Finalizes the upgrade to 0.7.0, after which the brokers report these `values` again.
     fn finalize(&mut self, values: &[&str]) {
         let record =
@@ -103,12 +106,12 @@ impl Files {
     }
 
     /// A cluster with the settings that a restore keeps, whose brokers have yet to report.
-    fn restored(mut self, level: u16) -> Self {
+    fn restored(mut self) -> Self {
         let control = RestoreControl::new(&self.cluster.image, Offset(1_000_000));
         let image = control.found_from_backup(QuorumId([7; 16]), &BTreeSet::new(), &mut self.cluster.chance);
         let settings =
             snapshot_records(&image).filter(|record| matches!(record, MetadataRecord::ConfigChanged { .. }));
-        let mut restored = Self::new(level, self.setting, &[]);
+        let mut restored = Self::new(self.setting, &[]);
         restored.cluster.commit(ControlResult::atomic(settings.collect(), ()));
         restored
     }
@@ -116,7 +119,7 @@ impl Files {
     /// The cluster's value, which every broker must apply.
     fn applied(&self) -> String {
         let image = &self.cluster.image;
-        for broker in image.cluster.brokers() {
+        for broker in image.cluster.brokers().filter(|broker| broker.id != b(SILENT)) {
             let file = image.reported_file(broker.id).expect("it has reported");
             assert_eq!(image.defaults_for(broker.id, file), image.cluster_defaults());
         }
@@ -127,7 +130,7 @@ impl Files {
 #[test]
 fn a_default_changes_with_the_last_file() {
     for new in ["5", "-1", BUILT_IN, OMITTED] {
-        let mut files = Files::new(2, RETENTION, &["9", "9"]);
+        let mut files = Files::new(RETENTION, &["9", "9"]);
         files.cluster.fence(2);
         files.start(1, new);
         assert_eq!(files.applied(), "9");
@@ -147,7 +150,7 @@ fn only_a_written_value_shortens_retention() {
         [(RETENTION, MONTH, BUILT_IN), (RETENTION, "-1", BUILT_IN), (policy, "compact", "delete")]
     {
         for is_finalized in [false, true] {
-            let mut files = Files::new(2, setting, &[long, long]);
+            let mut files = Files::new(setting, &[long, long]);
             if is_finalized {
                 files.finalize(&[long, long]);
             }
@@ -165,7 +168,7 @@ fn only_a_written_value_shortens_retention() {
 
 #[test]
 fn finalizing_the_upgrade_shortens_no_retention() {
-    let mut files = Files::new(2, RETENTION, &[MONTH, MONTH]).restored(2);
+    let mut files = Files::new(RETENTION, &[MONTH, MONTH]).restored();
     files.start_all(&[BUILT_IN, BUILT_IN]);
     files.finalize(&[BUILT_IN, BUILT_IN]);
     assert_eq!(files.applied(), MONTH);
@@ -176,7 +179,7 @@ fn a_missing_line_restores_a_safer_default() {
     for (setting, risky, safe) in
         [(RETENTION, "9", BUILT_IN), (UNCLEAN_LEADER_ELECTION_ENABLE, "true", "false")]
     {
-        let mut files = Files::without_topic(2, setting, &[risky, risky]);
+        let mut files = Files::without_topic(setting, &[risky, risky]);
         files.finalize(&[risky, risky]);
         files.create_topic();
         assert_eq!(files.applied(), risky);
@@ -193,7 +196,7 @@ fn finalizing_the_upgrade_raises_only_a_minimum_that_no_one_has_set() {
         (OMITTED, Some(1), 1, MinIsr::Set(1)),
         (OMITTED, Some(3), 3, MinIsr::Set(3)),
     ] {
-        let mut files = Files::without_topic(2, MIN_INSYNC_REPLICAS, &[]);
+        let mut files = Files::without_topic(MIN_INSYNC_REPLICAS, &[]);
         files.cluster.config.min_insync_replicas = of_controller;
         files.start_all(&[of_brokers; 2]);
         files.create_topic();
@@ -205,14 +208,14 @@ fn finalizing_the_upgrade_raises_only_a_minimum_that_no_one_has_set() {
 
 #[test]
 fn a_restored_cluster_gets_the_default_minimum_if_no_file_sets_one() {
-    let mut files = Files::new(2, MIN_INSYNC_REPLICAS, &[OMITTED, OMITTED]).restored(2);
+    let mut files = Files::new(MIN_INSYNC_REPLICAS, &[OMITTED, OMITTED]).restored();
     files.finalize(&[OMITTED, OMITTED]);
     assert_eq!(files.cluster.image.stored_min_isr(), Some(MinIsr::Unset));
 }
 
 #[test]
 fn a_broker_that_has_not_reported_deletes_only_what_its_file_deletes_too() {
-    let files = Files::new(2, RETENTION, &["9", "9"]);
+    let files = Files::new(RETENTION, &["9", "9"]);
     for (own, applied) in [("5", "9"), ("-1", "-1")] {
         let image = &files.cluster.image;
         assert_eq!(image.defaults_for(b(1), files.file(own)), image.interpret(files.file(applied)).values);
@@ -221,7 +224,7 @@ fn a_broker_that_has_not_reported_deletes_only_what_its_file_deletes_too() {
 
 #[test]
 fn most_files_decide_until_the_first_topic() {
-    let mut files = Files::without_topic(2, RETENTION, &["-1", "9"]);
+    let mut files = Files::without_topic(RETENTION, &["-1", "9"]);
     assert_eq!(files.applied(), "-1");
     files.start(3, "9");
     files.create_topic();
@@ -231,7 +234,7 @@ fn most_files_decide_until_the_first_topic() {
 
 #[test]
 fn a_new_cluster_has_at_least_the_minimum_of_its_controller() {
-    let mut files = Files::without_topic(2, MIN_INSYNC_REPLICAS, &["1"]);
+    let mut files = Files::without_topic(MIN_INSYNC_REPLICAS, &["1"]);
     files.cluster.config.min_insync_replicas = Some(2);
     files.start(2, "1");
     files.create_topic();
@@ -243,7 +246,7 @@ fn a_new_cluster_has_at_least_the_minimum_of_its_controller() {
 #[test]
 fn replacing_the_brokers_extends_retention_but_never_shortens_it() {
     for (other, applied) in [("5", "9"), ("-1", "-1"), (BUILT_IN, BUILT_IN)] {
-        let mut files = Files::new(2, RETENTION, &["9", "9"]);
+        let mut files = Files::new(RETENTION, &["9", "9"]);
         files.start(3, other);
         files.remove(1);
         assert_eq!(files.applied(), "9");
@@ -259,7 +262,7 @@ fn replacing_the_brokers_extends_retention_but_never_shortens_it() {
 
 #[test]
 fn a_setting_for_all_brokers_overrides_and_that_of_one_counts_as_its_file() {
-    let mut files = Files::new(2, RETENTION, &["9", "9"]);
+    let mut files = Files::new(RETENTION, &["9", "9"]);
     files.set(ConfigResource::Broker(b(1)), "5");
     assert_eq!(files.applied(), "9");
     files.set(ALL, "7");
@@ -273,8 +276,8 @@ fn a_setting_for_all_brokers_overrides_and_that_of_one_counts_as_its_file() {
 
 #[test]
 fn no_broker_deletes_earlier_than_the_dynamic_setting_of_one() {
-    for level in [1, 2] {
-        let mut files = Files::new(level, RETENTION, &["9", "9"]);
+    for new in [Files::migrating, Files::new] {
+        let mut files = new(RETENTION, &["9", "9"]);
         files.set(ConfigResource::Broker(b(1)), "30");
         assert_eq!(files.applied(), "30");
         files.set(ALL, "3");
@@ -292,11 +295,11 @@ fn no_broker_deletes_earlier_than_the_dynamic_setting_of_one() {
 #[test]
 fn the_longer_dynamic_setting_of_one_broker_outlasts_its_removal_and_a_restore() {
     for (of_all, is_restored) in [(None, false), (None, true), (Some("3"), false), (Some("3"), true)] {
-        let mut files = Files::new(2, RETENTION, &["9", "9", "9"]);
+        let mut files = Files::new(RETENTION, &["9", "9", "9"]);
         of_all.into_iter().for_each(|value| files.set(ALL, value));
         files.set(ConfigResource::Broker(b(3)), "30");
         match is_restored {
-            true => files = files.restored(2),
+            true => files = files.restored(),
             false => files.remove(3),
         }
         (1..3).for_each(|id| files.start(id, "9"));
@@ -310,7 +313,7 @@ fn the_longer_dynamic_setting_of_one_broker_outlasts_its_removal_and_a_restore()
 fn replacing_the_brokers_changes_no_cleanup_policy_and_no_minimum() {
     for (setting, old, new) in [("log.cleanup.policy", "delete", "compact"), (MIN_INSYNC_REPLICAS, "1", "2")]
     {
-        let mut files = Files::new(2, setting, &[old, old]);
+        let mut files = Files::new(setting, &[old, old]);
         files.start(1, new);
         files.remove(2);
         assert_eq!(files.applied(), old);
@@ -319,7 +322,7 @@ fn replacing_the_brokers_changes_no_cleanup_policy_and_no_minimum() {
 
 #[test]
 fn the_cluster_keeps_at_least_what_every_file_keeps() {
-    let mut files = Files::new(2, RETENTION, &["9", "9"]);
+    let mut files = Files::new(RETENTION, &["9", "9"]);
     for (id, value, applied) in [(1, "-1", "9"), (2, "30", "30"), (2, "20", "30")] {
         files.start(id, value);
         assert_eq!(files.applied(), applied);
@@ -328,7 +331,7 @@ fn the_cluster_keeps_at_least_what_every_file_keeps() {
 
 #[test]
 fn a_longer_retention_in_all_files_applies_after_a_restore() {
-    let mut files = Files::new(2, RETENTION, &["9", "9"]).restored(2);
+    let mut files = Files::new(RETENTION, &["9", "9"]).restored();
     files.start(1, "30");
     files.start(2, "30");
     assert_eq!(files.applied(), "30");
@@ -336,12 +339,15 @@ fn a_longer_retention_in_all_files_applies_after_a_restore() {
 
 #[test]
 fn a_restore_keeps_the_values_of_the_backup_until_the_files_agree_on_new_ones() {
-    for (level, other) in [(1, "5"), (2, "5"), (2, BUILT_IN)] {
-        let mut files = Files::new(level, RETENTION, &["9", "9"]).restored(level);
+    for (files, other) in [
+        (Files::migrating(RETENTION, &["9", "9"]), "5"),
+        (Files::new(RETENTION, &["9", "9"]), "5"),
+        (Files::new(RETENTION, &["9", "9"]), BUILT_IN),
+    ] {
+        let mut files = files.restored();
         files.start(1, other);
         files.start(2, other);
         assert_eq!(files.applied(), "9");
-        files.upgrade(2);
         for value in [other, "9", other, "7"] {
             files.start(1, value);
             assert_eq!(files.applied(), "9");
@@ -359,7 +365,7 @@ fn a_restore_keeps_the_values_of_the_backup_until_the_files_agree_on_new_ones() 
 
 #[test]
 fn removing_a_wrong_line_after_a_restore_changes_nothing() {
-    let mut files = Files::new(2, RETENTION, &["-1", "-1"]).restored(2);
+    let mut files = Files::new(RETENTION, &["-1", "-1"]).restored();
     for (id, value) in [(1, "5"), (2, "6"), (1, BUILT_IN), (2, BUILT_IN)] {
         files.start(id, value);
     }
@@ -367,8 +373,8 @@ fn removing_a_wrong_line_after_a_restore_changes_nothing() {
 }
 
 #[test]
-fn the_longest_value_holds_until_the_upgrade_and_is_then_stored() {
-    let mut files = Files::new(1, RETENTION, &["5", "5", "9"]);
+fn the_longest_value_holds_until_all_files_are_known_and_is_then_stored() {
+    let mut files = Files::migrating(RETENTION, &["5", "5", "9"]);
     files.remove(3);
     assert_eq!(files.applied(), "9");
     files.start(1, "9");
@@ -377,17 +383,17 @@ fn the_longest_value_holds_until_the_upgrade_and_is_then_stored() {
     files.start(3, "-1");
     files.remove(3);
     assert_eq!(files.cluster.image.stored_defaults(), None);
-    files.upgrade(2);
+    files.remove(SILENT);
     assert_eq!(files.cluster.image.stored_default(RETENTION), Some("-1"));
     assert_eq!(files.cluster.image.reported_file(b(3)), None);
 }
 
 #[test]
 fn the_migration_waits_for_all_files_and_keeps_a_longer_setting_of_one_broker() {
-    let mut files = Files::new(1, RETENTION, &["5"]);
+    let mut files = Files::migrating(RETENTION, &["5"]);
     files.set(ALL, "3");
     files.set(ConfigResource::Broker(b(1)), "4");
-    files.upgrade(2);
+    files.remove(SILENT);
     files.start(2, "9");
     assert_eq!(files.applied(), "4");
     files.unset(ALL);
@@ -396,9 +402,10 @@ fn the_migration_waits_for_all_files_and_keeps_a_longer_setting_of_one_broker() 
 
 #[test]
 fn no_replica_stays_eligible_behind_a_leader_with_a_lower_minimum() {
-    // A leader of 0.4.0 applies its own file.
-    for (level, eligible) in [(1, ids(&[])), (2, ids(&[2]))] {
-        let mut files = Files::new(level, MIN_INSYNC_REPLICAS, &["2", "2"]);
+    for (mut files, eligible) in [
+        (Files::migrating(MIN_INSYNC_REPLICAS, &["2", "2"]), ids(&[])),
+        (Files::new(MIN_INSYNC_REPLICAS, &["2", "2"]), ids(&[2])),
+    ] {
         files.cluster.config.min_insync_replicas = Some(2);
         files.cluster.fence(2);
         assert_eq!(files.cluster.partition("t", 0).elr, ids(&[2]));
@@ -420,13 +427,13 @@ fn one_file_allows_no_unclean_election_and_brokers_show_what_holds() {
     };
     for bits in 0..8 {
         let [controller, first, second] = [1, 2, 4].map(|bit| bits & bit != 0);
-        let mut files = Files::new(1, UNCLEAN_LEADER_ELECTION_ENABLE, &[]);
+        let mut files = Files::migrating(UNCLEAN_LEADER_ELECTION_ENABLE, &[]);
         files.cluster.config.unclean_leader_election_enable = controller;
         assert!(!files.cluster.replication().allows_unclean_election(&name("t")), "no file is known yet");
         files.start(1, &first.to_string());
         files.start(2, &second.to_string());
         assert_eq!(allows(&files), bits == 7, "{bits}");
-        files.upgrade(2);
+        files.remove(SILENT);
         assert_eq!(allows(&files), bits == 7, "{bits}");
         files.set(ALL, "true");
         assert!(allows(&files), "{bits}");
@@ -435,8 +442,10 @@ fn one_file_allows_no_unclean_election_and_brokers_show_what_holds() {
 
 #[test]
 fn coordinators_apply_the_clusters_expiration_and_not_that_of_their_file() {
-    for (level, expected_ms) in [(1, 600_000), (2, 60_000)] {
-        let files = Files::new(level, "offsets.retention.minutes", &["1", "1"]);
+    let setting = "offsets.retention.minutes";
+    for (files, expected_ms) in
+        [(Files::migrating(setting, &["1", "1"]), 600_000), (Files::new(setting, &["1", "1"]), 60_000)]
+    {
         assert_eq!(files.cluster.image.offsets_retention_ms(600_000), expected_ms);
     }
 }

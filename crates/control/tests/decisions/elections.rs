@@ -41,7 +41,7 @@ fn a_partition_waits_for_its_eligible_replicas() {
     assert_eq!(state(&cluster.partition("t", 0)), (None, vec![], vec![1, 2], vec![]));
     cluster.start(3);
     assert_eq!(cluster.partition("t", 0).leader, None, "3 was not complete");
-    cluster.restart(2, RecoveryVerdict::CrashedDurable);
+    cluster.start(2);
     assert_eq!(state(&cluster.partition("t", 0)), (Some(2), vec![2], vec![1], vec![]));
 }
 
@@ -61,9 +61,9 @@ fn a_crash_ends_the_eligibility_for_topics_that_are_acknowledged_from_the_page_c
         assert_eq!(state(&cluster.partition("t", 0)), (Some(1), vec![1], vec![2], vec![]));
         cluster.restart(2, RecoveryVerdict::CrashedDurable);
         assert_eq!(state(&cluster.partition("t", 0)), (Some(1), vec![1], vec![], vec![2]), "{key}");
-        // The last complete replica.
+        // The last complete replica stays eligible, and waits for the comparison of the logs.
         cluster.restart(1, RecoveryVerdict::CrashedDurable);
-        assert_eq!(state(&cluster.partition("t", 0)), (Some(1), vec![1], vec![], vec![2]), "{key}");
+        assert_eq!(state(&cluster.partition("t", 0)), (None, vec![], vec![1], vec![2]), "{key}");
     }
     let mut cluster = Cluster::new(3);
     cluster.topic("t", 2, &[&[1, 2, 3]]);
@@ -336,10 +336,6 @@ fn an_unclean_election_happens_only_where_it_is_allowed() {
     let partition = cluster.partition("t", 0);
     assert_eq!(state(&partition), (Some(2), vec![2], vec![], vec![]));
     assert_eq!(partition.recovery, LeaderRecovery::Recovering);
-    assert_eq!(
-        partition.last_unclean_epoch, None,
-        "nothing of metadata.version 2 is written below that level"
-    );
 }
 
 /// A replica that was down during an unclean election learns from this that it may have to truncate committed
@@ -347,9 +343,6 @@ fn an_unclean_election_happens_only_where_it_is_allowed() {
 #[test]
 fn the_last_unclean_election_is_remembered() {
     let mut cluster = Cluster::new(2);
-    let levels =
-        FeatureControl::new(&cluster.image, &cluster.config).bootstrap(klamm_types::QuorumId([1; 16]));
-    cluster.commit(levels);
     cluster.topic("t", 1, &[&[1, 2]]);
     cluster.set_isr("t", &[1]);
     cluster.die(1);

@@ -38,7 +38,8 @@ fn a_new_cluster_starts_at_the_highest_levels() {
 fn older_metadata_is_migrated_in_one_entry_and_is_not_finalized() {
     for level in 1..=8 {
         let mut cluster = Cluster::empty();
-        cluster.set_level(level);
+        let old = MetadataRecord::FeatureLevelSet { name: METADATA_VERSION.to_owned(), level };
+        cluster.commit(ControlResult::atomic(vec![old], ()));
         let bootstrap = |cluster: &Cluster| {
             FeatureControl::new(&cluster.image, &cluster.config).bootstrap(QuorumId([7; 16]))
         };
@@ -106,7 +107,7 @@ fn a_new_cluster_is_finalized_and_stays_so() {
     cluster.commit(result);
     assert!(cluster.image.features.is_finalized_for_0_7());
     let control = FeatureControl::new(&cluster.image, &cluster.config);
-    for name in [KLAMM_VERSION, ACL_VERSION, DELETION_VERSION, VALIDATION_VERSION] {
+    for name in [KLAMM_VERSION, "klamm.acl.version", "klamm.deletion.version", "klamm.validation.version"] {
         let result = control.update_features(&[update(name, 0, FeatureUpdateKind::UnsafeDowngrade)]);
         assert!(matches!(result, Err(FeatureError::Irreversible { .. })), "{name}");
     }

@@ -343,13 +343,17 @@ proptest! {
     #[test]
     fn every_history_keeps_the_invariants(steps in prop::collection::vec(step(), 1..150)) {
         let mut history = History { cluster: Cluster::new(BROKERS - 1), balancer: LeaderBalancer::new() };
-        history.cluster.set_level(UNVERIFIED_ELR_LEVEL);
         let built_in = MetadataRecord::ConfigChanged {
             resource: ConfigResource::Planner,
             key: ClusterStateKey::ClusterDefaults.text().to_owned(),
             value: Some(DeletionDefaults::BUILT_IN.to_string()),
         };
-        history.cluster.commit(ControlResult::atomic(vec![built_in], ()));
+        let no_trash = MetadataRecord::ConfigChanged {
+            resource: ConfigResource::BrokerDefault,
+            key: "klamm.trash.retention.ms".to_owned(),
+            value: Some("0".to_owned()),
+        };
+        history.cluster.commit(ControlResult::atomic(vec![built_in, no_trash], ()));
         for step in steps {
             history.take(step);
         }

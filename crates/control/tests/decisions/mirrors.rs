@@ -9,13 +9,6 @@ use crate::context::*;
 
 const MIRROR: [(&str, &str); 2] = [(MIRROR_SOURCE, "cluster/topic"), (MIRROR_STATE, "mirroring")];
 
-fn with_level(level: u16) -> Cluster {
-    let mut cluster = Cluster::new(1);
-    let record = MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level };
-    cluster.commit(ControlResult::atomic(vec![record], ()));
-    cluster
-}
-
 fn create(cluster: &mut Cluster, name: &str, settings: &[(&str, &str)]) -> Result<(), ErrorCode> {
     let configs = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let topic =
@@ -29,8 +22,7 @@ fn topic() -> ConfigResource {
 
 #[test]
 fn only_a_new_topic_with_both_settings_becomes_a_mirror() {
-    assert_eq!(create(&mut with_level(0), "t", &MIRROR), Err(ErrorCode::InvalidConfig));
-    let mut cluster = with_level(1);
+    let mut cluster = Cluster::new(1);
     let nameless = [(MIRROR_SOURCE, ""), MIRROR[1]];
     let stopped = [MIRROR[0], (MIRROR_STATE, "stopped")];
     for settings in [&MIRROR[..1], &MIRROR[1..], &nameless, &stopped] {
@@ -56,7 +48,7 @@ fn no_step_leads_back_once_the_cluster_may_have_written() {
     ];
     for (from, allowed) in allowed {
         for next in MirrorState::ALL {
-            let mut cluster = with_level(1);
+            let mut cluster = Cluster::new(1);
             create(&mut cluster, "t", &MIRROR).expect("a mirror");
             let mut set =
                 |state: MirrorState| cluster.set_config(topic(), MIRROR_STATE, state.as_str()).is_ok();
@@ -68,7 +60,7 @@ fn no_step_leads_back_once_the_cluster_may_have_written() {
 
 #[test]
 fn a_mirror_keeps_its_settings() {
-    let mut cluster = with_level(1);
+    let mut cluster = Cluster::new(1);
     create(&mut cluster, "t", &MIRROR).expect("a mirror");
     assert!(cluster.set_config(topic(), MIRROR_SOURCE, "another").is_err());
     for (key, _) in MIRROR {
@@ -88,8 +80,7 @@ fn a_mirror_keeps_its_settings() {
 #[test]
 fn only_a_new_topic_becomes_a_recovery_and_it_stays_one() {
     let recovery = (RECOVERY_SOURCE, "id");
-    assert_eq!(create(&mut with_level(1), "t", &[recovery]), Err(ErrorCode::InvalidConfig));
-    let mut cluster = with_level(2);
+    let mut cluster = Cluster::new(1);
     assert_eq!(create(&mut cluster, "t", &[recovery, MIRROR[0], MIRROR[1]]), Err(ErrorCode::InvalidConfig));
     assert_eq!(create(&mut cluster, "__consumer_offsets", &[recovery]), Err(ErrorCode::InvalidConfig));
     create(&mut cluster, "u", &[]).expect("an ordinary topic");
@@ -105,7 +96,7 @@ fn only_a_new_topic_becomes_a_recovery_and_it_stays_one() {
 /// Redpanda #31659 and #28295: the ids changed after the topic had become writable.
 #[test]
 fn the_first_mirror_comes_with_new_producer_ids() {
-    let mut cluster = with_level(1);
+    let mut cluster = Cluster::new(1);
     create(&mut cluster, "t", &MIRROR).expect("a mirror");
     let first = cluster.image.producer_ids.end();
     assert!(MIRROR_PRODUCER_IDS.contains(&first.0), "{first}");
@@ -115,11 +106,8 @@ fn the_first_mirror_comes_with_new_producer_ids() {
 
 const FIRST: PartitionId = PartitionId(0);
 
-fn mirror_at_level(level: u16) -> (Cluster, TopicId) {
-    let mut cluster = with_level(level);
-    let planner = cluster.image.features.level(METADATA_VERSION).max(PLANNER_LEVEL);
-    let record = MetadataRecord::FeatureLevelSet { name: METADATA_VERSION.to_owned(), level: planner };
-    cluster.commit(ControlResult::atomic(vec![record], ()));
+fn with_mirror() -> (Cluster, TopicId) {
+    let mut cluster = Cluster::new(1);
     create(&mut cluster, "t", &MIRROR).expect("a mirror");
     let id = cluster.image.topics.topic_by_name(&name("t")).expect("the topic").id;
     (cluster, id)
@@ -132,7 +120,7 @@ fn write(cluster: &mut Cluster, key: MirrorKey<'_>, value: &str) -> Result<(), E
 
 #[test]
 fn a_partitions_record_takes_only_the_next_version_and_ends_with_the_mirror() {
-    let (mut cluster, id) = mirror_at_level(2);
+    let (mut cluster, id) = with_mirror();
     let key = MirrorKey::Partition(id, FIRST);
     assert_eq!(write(&mut cluster, key, "version=1 deleted=3..5 epoch=99"), Ok(()));
     assert_eq!(write(&mut cluster, key, "version=1"), Err(ErrorCode::InvalidUpdateVersion));
@@ -144,7 +132,7 @@ fn a_partitions_record_takes_only_the_next_version_and_ends_with_the_mirror() {
 
 #[test]
 fn a_restart_begins_a_leader_epoch_but_only_while_mirroring() {
-    let (mut cluster, id) = mirror_at_level(2);
+    let (mut cluster, id) = with_mirror();
     let key = MirrorKey::Partition(id, FIRST);
     let epoch = |cluster: &Cluster| cluster.image.topics.partition(id, FIRST).map(|it| it.leader_epoch);
     let before = epoch(&cluster);
@@ -162,7 +150,7 @@ fn a_restart_begins_a_leader_epoch_but_only_while_mirroring() {
 
 #[test]
 fn the_record_outlasts_the_trash_and_goes_with_the_last_copy() {
-    let (mut cluster, id) = mirror_at_level(2);
+    let (mut cluster, id) = with_mirror();
     let fact = |source| MirrorKey::Fact { source, name: "group/g" };
     for key in [MirrorKey::Partition(id, FIRST), fact("cluster")] {
         assert_eq!(write(&mut cluster, key, "version=1"), Ok(()));
@@ -182,7 +170,7 @@ fn the_record_outlasts_the_trash_and_goes_with_the_last_copy() {
 
 #[test]
 fn a_cutover_keeps_the_facts_of_its_source_until_it_is_removed() {
-    let (mut cluster, id) = mirror_at_level(2);
+    let (mut cluster, id) = with_mirror();
     let fact = |name| MirrorKey::Fact { source: "cluster", name };
     for name in ["cutover/t", "principal/User:app"] {
         assert_eq!(write(&mut cluster, fact(name), "t"), Ok(()));
@@ -205,7 +193,7 @@ fn a_cutover_keeps_the_facts_of_its_source_until_it_is_removed() {
 
 #[test]
 fn only_a_copier_turns_on_the_compaction_of_a_live_copy() {
-    let (mut cluster, _) = mirror_at_level(2);
+    let (mut cluster, _) = with_mirror();
     assert!(cluster.set_config(topic(), "cleanup.policy", "compact").is_err());
     let settings = [("cleanup.policy", "compact"), MIRROR[0]];
     let operations =

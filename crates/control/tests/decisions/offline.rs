@@ -14,7 +14,6 @@ fn cluster(min_isr: u16) -> Cluster {
     let mut cluster = Cluster::new(4);
     cluster.topic("t", min_isr, &[&[1, 2, 3], &[2, 1, 3]]);
     cluster.topic("other", 1, &[&[3]]);
-    cluster.set_level(4);
     cluster
 }
 
@@ -84,7 +83,7 @@ fn the_last_member_stays_eligible_and_leads_again_after_a_restart() {
     cluster.heartbeat_as(1, epoch, true, false).expect("it is registered");
     cluster.heartbeat(1);
     assert_eq!(cluster.partition("t", 0).leader, None);
-    cluster.restart(1, RecoveryVerdict::CrashedDurable);
+    cluster.start(1);
     assert_eq!(state(&cluster.partition("t", 0)), (Some(1), vec![1], vec![], vec![]));
 }
 
@@ -169,19 +168,6 @@ fn reports_of_strangers_and_of_what_is_not_there_change_nothing() {
 }
 
 #[test]
-fn below_its_level_single_replicas_are_not_known() {
-    let mut cluster = Cluster::new(3);
-    cluster.topic("t", 1, &[&[1, 2, 3]]);
-    for level in [1, 3] {
-        cluster.set_level(level);
-        let report = cluster.offline_report(1, &[("t", 0)]);
-        let rejected =
-            cluster.replication().replicas_offline(&report, &[]).expect_err("the level is too low");
-        assert_eq!(rejected.error_code(), ErrorCode::UnsupportedVersion);
-    }
-}
-
-#[test]
 fn ten_thousand_replicas_at_once_leave_by_entries_of_bounded_size() {
     let mut cluster = cluster(1);
     let assignments: Vec<&[i32]> = vec![&[1, 2, 3]; 5_000];
@@ -249,12 +235,6 @@ fn a_leader_without_room_hands_over_where_another_can_lead() {
     assert_eq!(alone.leader, Some(b(1)));
     lacks_room(&mut cluster, 0);
     assert_eq!(cluster.partition("t", 0), alone, "no other replica can lead, and it can still be read");
-    // Leaderships also move in a cluster with mixed versions.
-    cluster.start(2);
-    cluster.set_isr("t", &[1, 2]);
-    cluster.set_level(3);
-    lacks_room(&mut cluster, 0);
-    assert_eq!(cluster.partition("t", 0).leader, Some(b(2)));
 }
 
 #[test]

@@ -13,15 +13,9 @@ fn reserve(cluster: &mut Cluster, topic: &str, context: &str, id: u32) -> Result
     set(cluster, RegistryFact::HighestId { topic, context, id })
 }
 
-fn upgraded() -> Cluster {
-    let mut cluster = Cluster::new(1);
-    cluster.set_level(PLANNER_LEVEL);
-    cluster
-}
-
 #[test]
 fn an_id_is_granted_once_in_each_context_and_only_above_the_floor() {
-    let mut cluster = upgraded();
+    let mut cluster = Cluster::new(1);
     assert_eq!(reserve(&mut cluster, "t", ".", 5), Ok(()));
     for id in [4, 5] {
         assert_eq!(reserve(&mut cluster, "t", ".", id), Err(ConfigError::SchemaIdTaken { highest: 5 }));
@@ -44,7 +38,7 @@ fn an_id_is_granted_once_in_each_context_and_only_above_the_floor() {
 
 #[test]
 fn the_ids_outlive_their_topic_and_its_copying_does_not() {
-    let mut cluster = upgraded();
+    let mut cluster = Cluster::new(1);
     let id = cluster.topic("t", 1, &[&[1]]);
     let wide = cluster.topic("wide", 1, &[&[1], &[1]]);
     assert!(!is_always_copied(&cluster.image, &name("t")));
@@ -66,7 +60,7 @@ fn the_ids_outlive_their_topic_and_its_copying_does_not() {
 
 #[test]
 fn a_stray_id_is_not_granted_and_one_of_an_earlier_release_is_replaced() {
-    let mut cluster = upgraded();
+    let mut cluster = Cluster::new(1);
     let id = 2_147_483_647;
     assert!(matches!(reserve(&mut cluster, "t", ".", id), Err(ConfigError::Rejected(_))));
     let stray = RegistryFact::HighestId { topic: "t", context: ".", id };

@@ -6,10 +6,9 @@ use klamm_types::*;
 
 use crate::context::{Cluster, b, ids, name, state, topic_partition};
 
-/// Three brokers with the topic `t`, at the newest level.
+/// Three brokers with the topic `t`.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new(3);
-    cluster.set_level(HISTORY_LEVEL);
     take_over(&mut cluster);
     cluster.topic("t", 2, &[&[1, 2, 3]]);
     cluster
@@ -17,7 +16,7 @@ fn cluster() -> Cluster {
 
 fn take_over(cluster: &mut Cluster) {
     let control = RestoreControl::new(&cluster.image, cluster.next_offset());
-    let started = control.start_timeline(&mut cluster.chance).expect("a timeline starts");
+    let started = control.start_timeline(&mut cluster.chance);
     cluster.commit(started);
     cluster.liveness = Liveness::take_over(&cluster.image, &cluster.config, cluster.now);
 }
@@ -280,7 +279,7 @@ fn a_recovered_quorum_has_a_new_id_and_names_the_lost_one() {
     let mut cluster = cluster();
     let lost = QuorumId([1; 16]);
     cluster.commit(ControlResult::atomic(vec![MetadataRecord::QuorumFounded { id: lost }], ()));
-    let image = RestoreControl::new(&cluster.image, Offset(1_000)).recover(&mut cluster.chance).unwrap();
+    let image = RestoreControl::new(&cluster.image, Offset(1_000)).recover(&mut cluster.chance);
     check_image(&image, &cluster.config);
     assert!(image.quorum_id.is_some_and(|id| id != lost));
     assert_eq!(
@@ -296,7 +295,7 @@ fn after_a_recovery_from_a_copy_one_old_replica_never_leads_alone() {
     let copy = cluster.image.clone();
     cluster.set_isr("t", &[1, 2]);
     let lost = cluster.image.clone();
-    let mut recovered = RestoreControl::new(&copy, Offset(1_000)).recover(&mut cluster.chance).unwrap();
+    let mut recovered = RestoreControl::new(&copy, Offset(1_000)).recover(&mut cluster.chance);
     // The controller stores the image as a snapshot that ends at that offset.
     recovered.provenance.last_offset = Offset(1_000);
     restore(&mut cluster, &recovered);
@@ -345,7 +344,6 @@ fn founded(cluster: &mut Cluster, brokers: &[i32]) -> MetadataImage {
 #[test]
 fn of_the_planners_keys_a_restore_keeps_the_schemas_and_merges_the_defaults() {
     let mut cluster = cluster();
-    cluster.set_level(PLANNER_LEVEL);
     let kept = ["renamed/x", "schemas/floor", "schemas/id/t/.", "schemas/topic/t"];
     let dropped = [
         "automatic",

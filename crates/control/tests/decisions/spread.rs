@@ -32,16 +32,27 @@ fn create(cluster: &mut Cluster, partitions: usize, factor: usize) {
     cluster.create(topic).expect("there are brokers enough");
 }
 
-/// Creates a topic as releases up to 0.3.0 place it: with one order of the brokers for all its partitions.
-/// The level of these clusters is too low for pins, so the assignment does not count as made by hand.
+/// Creates a topic with these replicas, which do not count as chosen by hand.
+fn create_unpinned(cluster: &mut Cluster, assignments: Vec<Vec<BrokerId>>) {
+    let assignments = (0..).map(PartitionId).zip(assignments).collect();
+    let topic = NewTopic { name: format!("t{}", cluster.log.len()), assignments, ..NewTopic::default() };
+    let mut chance = cluster.chance.clone();
+    let mut result = cluster.replication().create_topics(&[topic], &Schema, &mut chance);
+    cluster.chance = chance;
+    for record in &mut result.records {
+        if let MetadataRecord::PartitionCreated { registration, .. } = record {
+            registration.planner_flags.is_pinned = false;
+        }
+    }
+    cluster.commit(result).remove(0).expect("the brokers exist");
+}
+
+/// Creates a topic as releases up to 0.3.0 have stored it: with one order of the brokers for all its partitions.
 fn create_in_one_order(cluster: &mut Cluster, partitions: usize, factor: usize) {
     let brokers = cluster.image.cluster.broker_count() as i32;
     let first = cluster.image.topics.partition_count() as i32;
-    let place =
-        |id| (PartitionId(id), (0..factor as i32).map(|n| b(1 + (first + id + n) % brokers)).collect());
-    let assignments = (0..partitions as i32).map(place).collect();
-    let topic = NewTopic { name: format!("t{}", cluster.log.len()), assignments, ..NewTopic::default() };
-    cluster.create(topic).expect("the brokers exist");
+    let place = |id| (0..factor as i32).map(|n| b(1 + (first + id + n) % brokers)).collect();
+    create_unpinned(cluster, (0..partitions as i32).map(place).collect());
 }
 
 /// A copy of a cluster in which one broker is away. `Cluster` checks the whole image after each record, which
@@ -209,7 +220,6 @@ fn two_followers_of_all_partitions_pass_leaderships_on_at_the_set_rate() {
 #[test]
 fn partitions_placed_by_hand_keep_their_order() {
     let mut cluster = cluster_on(&[0; 3], 1);
-    cluster.set_level(PLANNER_LEVEL);
     cluster.topic("t", 1, &[&[1, 2, 3][..]; 10]);
     let mut outage = Outage::begin(&cluster, 1, false);
     assert_eq!((outage.balance(), outage.leaders()), (0, vec![10, 0]));
@@ -218,8 +228,8 @@ fn partitions_placed_by_hand_keep_their_order() {
 #[test]
 fn a_broker_keeps_the_partitions_that_prefer_it() {
     let mut cluster = cluster_on(&[0; 3], 1);
-    cluster.topic("t", 1, &[&[1, 2, 3][..]; 10]);
-    cluster.topic("u", 1, &[&[3, 1, 2]]);
+    create_unpinned(&mut cluster, vec![ids(&[1, 2, 3]); 10]);
+    create_unpinned(&mut cluster, vec![ids(&[3, 1, 2])]);
     let mut outage = Outage::begin(&cluster, 3, false);
     assert_eq!((outage.balance(), outage.leaders()), (0, vec![10, 1]));
 }
@@ -239,8 +249,8 @@ fn a_failure_does_not_relieve_a_broker_that_assignments_have_overloaded() {
 #[test]
 fn a_broker_that_has_not_settled_is_given_no_leadership() {
     let mut cluster = cluster_on(&[0; 3], 1);
-    cluster.topic("t", 1, &[&[1, 2][..]; 6]);
-    cluster.topic("u", 1, &[&[2, 3][..]; 6]);
+    create_unpinned(&mut cluster, vec![ids(&[1, 2]); 6]);
+    create_unpinned(&mut cluster, vec![ids(&[2, 3]); 6]);
     let mut outage = Outage::begin(&cluster, 1, false);
     outage.balancer = LeaderBalancer::new();
     assert_eq!([(); 3].map(|()| outage.tick()), [0, 5, 0]);

@@ -63,7 +63,6 @@ fn send(cluster: &mut Cluster, proposal: TierProposal) -> Result<(), TierError> 
 
 fn untiered() -> Cluster {
     let mut cluster = Cluster::new(2);
-    cluster.set_level(TIER_LEVEL);
     cluster.topic("t", 1, &[&[1, 2]]);
     cluster
 }
@@ -269,7 +268,6 @@ fn report_store(cluster: &mut Cluster, broker: i32, reads: bool, hands_over: boo
 #[test]
 fn a_broker_without_the_store_leads_a_tiered_partition_only_if_no_other_can() {
     let mut cluster = Cluster::new(3);
-    cluster.set_level(TIER_LEVEL);
     cluster.topic("t", 1, &[&[1, 2, 3]]);
     cluster.topic("plain", 1, &[&[1, 2, 3]]);
     set(&mut cluster, REMOTE_STORAGE_ENABLE, "true").expect("legal");

@@ -16,11 +16,9 @@ const NOON: Timestamp = Timestamp(1_800_000_000_000);
 /// Three brokers with a trash, and the topic `t` on all of them.
 fn cluster() -> (Cluster, TopicId) {
     let mut cluster = Cluster::new(3);
-    cluster.set_level(HISTORY_LEVEL);
-    commit(&mut cluster, MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level: 2 });
     let started =
         RestoreControl::new(&cluster.image, cluster.next_offset()).start_timeline(&mut cluster.chance);
-    cluster.commit(started.expect("a timeline starts"));
+    cluster.commit(started);
     let id = cluster.topic("t", 2, &[&[1, 2, 3]]);
     (cluster, id)
 }
@@ -228,7 +226,7 @@ fn the_grace_ends_only_by_the_agreed_time_and_leaves_a_pending_sweep() {
 }
 
 #[test]
-fn without_a_grace_or_the_feature_a_deletion_is_final() {
+fn without_a_grace_a_deletion_is_final() {
     let (mut cluster, id) = cluster();
     delete(&mut cluster, &[id], Some(NOON));
     let key = "klamm.trash.retention.ms".to_owned();
@@ -238,19 +236,9 @@ fn without_a_grace_or_the_feature_a_deletion_is_final() {
         MetadataRecord::ConfigChanged { resource: ConfigResource::BrokerDefault, key, value },
     );
     assert_eq!(expire(&mut cluster, None), 0);
-    let lower = FeatureUpdate {
-        name: DELETION_VERSION.to_owned(),
-        level: 0,
-        kind: FeatureUpdateKind::UnsafeDowngrade,
-    };
-    let lowered = FeatureControl::new(&cluster.image, &cluster.config).update_features(&[lower]);
-    assert!(matches!(lowered, Err(FeatureError::Irreversible { .. })));
-
-    for mut cluster in [cluster, Cluster::new(3)] {
-        let id = cluster.topic("t", 1, &[&[1]]);
-        delete(&mut cluster, &[id], Some(NOON));
-        assert_eq!(cluster.log.last(), Some(&vec![MetadataRecord::TopicDeleted { id }]));
-    }
+    let id = cluster.topic("t", 1, &[&[1]]);
+    delete(&mut cluster, &[id], Some(NOON));
+    assert_eq!(cluster.log.last(), Some(&vec![MetadataRecord::TopicDeleted { id }]));
 }
 
 #[test]
@@ -366,8 +354,7 @@ fn trashed_logs_go_only_on_evidence() {
     };
     assert_eq!(fate(&deleted, seen_at), TrashedLogFate::Keep);
     assert_eq!(fate(&older, seen_at), TrashedLogFate::SetAside);
-    let recovered =
-        RestoreControl::new(&older, Offset(100)).recover(&mut cluster.chance).expect("it is supported");
+    let recovered = RestoreControl::new(&older, Offset(100)).recover(&mut cluster.chance);
     assert_eq!(fate(&recovered, seen_at), TrashedLogFate::SetAside);
 
     expire(&mut cluster, Some(NOON.plus_millis(DAY_MS)));
@@ -400,7 +387,7 @@ fn a_recovery_keeps_the_trash_and_a_restore_keeps_its_tiered_topics() {
     );
     assert_eq!(restored.tiers, backup.tiers);
 
-    let recovered = control.recover(&mut cluster.chance).expect("it is supported");
+    let recovered = control.recover(&mut cluster.chance);
     assert_eq!((trashed(&recovered), &recovered.tiers), (vec![tiered, plain], &backup.tiers));
     cluster.image = recovered;
     assert_eq!(expire(&mut cluster, Some(NOON.plus_millis(DAY_MS))), 2, "the grace begins anew");

@@ -33,7 +33,7 @@ impl ClusterClock {
         &mut self,
         image: &MetadataImage,
         broker: BrokerId,
-        reported: Option<Timestamp>,
+        reported: Timestamp,
     ) -> ClockReport {
         let uptime = uptime();
         let wall = wall_clock();

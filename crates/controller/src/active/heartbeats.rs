@@ -17,7 +17,7 @@ pub(crate) struct Heartbeat {
     pub(crate) request: HeartbeatRequest,
     pub(crate) condition: BrokerCondition,
     /// The broker's wall-clock time.
-    pub(crate) wall: Option<Timestamp>,
+    pub(crate) wall: Timestamp,
 }
 
 /// What the heartbeats of one leadership have shown. Its lock is never held during a decision.

@@ -59,7 +59,6 @@ pub(crate) struct Leadership {
     /// When the trash was last searched for topics whose grace is over.
     last_expired: Timestamp,
     randomness: SystemRandomness,
-    has_timeline: bool,
 }
 
 /// `latest` differs from the log: the leader must restart from the committed image or resign.
@@ -116,7 +115,6 @@ impl Leadership {
             elected_offset: None,
             last_expired: now,
             randomness: SystemRandomness,
-            has_timeline: false,
         }
     }
 
@@ -148,7 +146,7 @@ impl Leadership {
         }
     }
 
-    /// Appends the first records of a new cluster, or those that migrate older metadata.
+    /// Appends the first records of a new cluster, or those that migrate older metadata, and starts a timeline.
     pub(crate) async fn bootstrap(&mut self, control: &ControlConfig) -> Result<(), StaleImage> {
         let (high, low) = (self.randomness.next_u64(), self.randomness.next_u64());
         let drawn = QuorumId((u128::from(high) << 64 | u128::from(low)).to_be_bytes());
@@ -158,23 +156,11 @@ impl Leadership {
                 "migrating the metadata of an older release; a downgrade is then possible only to 0.6.0"
             );
         }
-        self.carry_out(result).await?;
-        // The entry was rejected, so this node no longer leads.
-        if self.appender.latest().features.needs_migration() {
-            return Err(StaleImage);
-        }
-        self.maybe_start_timeline().await
-    }
-
-    /// Starts the timeline of this leadership, as soon as `metadata.version` allows it.
-    async fn maybe_start_timeline(&mut self) -> Result<(), StaleImage> {
+        // After a rejected entry, this node no longer leads.
+        self.carry_out(result).await?.ok_or(StaleImage)?;
         let control = RestoreControl::new(self.appender.latest(), self.appender.next_offset());
-        if !self.has_timeline
-            && let Some(result) = control.start_timeline(&mut self.randomness)
-        {
-            self.has_timeline = self.carry_out(result).await?.is_some();
-        }
-        Ok(())
+        let timeline = control.start_timeline(&mut self.randomness);
+        self.carry_out(timeline).await?.ok_or(StaleImage)
     }
 
     /// Decides on a request and appends the records. The response waits until they are committed.
@@ -280,7 +266,6 @@ impl Leadership {
     /// Runs what is due by time: fences silent brokers, moves leaderships to preferred replicas, elects
     /// missing leaders.
     pub(crate) async fn tick(&mut self, settings: &ActiveSettings, now: Timestamp) -> Result<(), StaleImage> {
-        self.maybe_start_timeline().await?;
         self.reconcile_defaults(&settings.control).await?;
         let control = &settings.control;
         self.sync_renewals(now);

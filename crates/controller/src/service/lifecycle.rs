@@ -315,7 +315,7 @@ impl Session {
             self.dependencies.handle.session(SessionEvent::Opened { broker, epoch, stream: self.number })?;
             self.opened = Some((broker, epoch));
         }
-        let wall = message.wall_time_ms.map(Timestamp);
+        let wall = Timestamp(message.wall_time_ms());
         let condition = BrokerCondition { hears_no_peer: message.hears_no_peer, is_busy: message.is_busy };
         let heartbeat = Heartbeat { request, condition, wall };
         let defaults = message.deletion_defaults.as_deref().map(BrokerFile::parse);

@@ -614,12 +614,7 @@ async fn a_recovery_needs_the_permissions_to_read_to_delete_and_to_create() {
 
 #[tokio::test]
 async fn the_trash_lists_only_topics_that_the_client_may_describe() {
-    let level = |name: &str, level| MetadataRecord::FeatureLevelSet { name: name.to_owned(), level };
-    let mut records = vec![
-        allowed(ResourceType::Topic, "mine", Operation::Describe),
-        level(klamm_metadata::METADATA_VERSION, klamm_metadata::HISTORY_LEVEL),
-        level(klamm_metadata::DELETION_VERSION, 1),
-    ];
+    let mut records = vec![allowed(ResourceType::Topic, "mine", Operation::Describe)];
     for (number, name) in [(201, "mine"), (202, "secret")] {
         let id = klamm_types::TopicId([number; 16]);
         records.push(MetadataRecord::TopicCreated { id, name: klamm_types::TopicName::new(name).unwrap() });

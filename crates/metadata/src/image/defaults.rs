@@ -5,8 +5,7 @@
 //! The controller stores these values, and those that each broker reports from its file, under
 //! [cluster state](ClusterStateKey). So backups have them, and nodes that do not know the keys keep them.
 //!
-//! Nodes of 0.4.0 apply the longest of the reported values. All nodes do so until the cluster has values of
-//! its own, which needs level 2 of `klamm.deletion.version`.
+//! Migrated metadata has no values of its own until every broker has reported. The longest reported ones apply then.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -470,8 +469,8 @@ impl MetadataImage {
         if self.stored_defaults_text().is_some() { of_cluster } else { of_cluster.max(own_ms) }
     }
 
-    /// The lowest `min.insync.replicas` in a broker's file, if that is below the controller's. A leader of
-    /// 0.4.0 applies it, and commits records without replicas that the controller would keep eligible.
+    /// The lowest `min.insync.replicas` in a broker's file, if that is below the controller's. Until the cluster stores
+    /// a default, a leader may apply it, and commit records without replicas that the controller would keep eligible.
     pub fn lowest_min_isr(&self) -> Option<u16> {
         self.configs.value(&ConfigResource::Planner, ClusterStateKey::LowestMinIsr.text())?.parse().ok()
     }

@@ -7,17 +7,7 @@ use crate::{FeatureRange, PersistentMap};
 /// The feature whose level determines which types and versions of records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";
 
-/// The levels of [`METADATA_VERSION`] that this code reads and writes; both ends inclusive.
-///
-/// | level | adds |
-/// | --- | --- |
-/// | 1 | everything else |
-/// | 2 | [`PartitionRegistration::last_unclean_epoch`](crate::PartitionRegistration::last_unclean_epoch) |
-/// | 3 | [`MetadataRecord::QuorumFounded`](crate::MetadataRecord::QuorumFounded) |
-/// | 4 | [`MetadataRecord::ReplicasOffline`](crate::MetadataRecord::ReplicasOffline) |
-/// | 5 | settings of users, ACLs, quotas and delegation tokens ([`ConfigResource::is_about_security`](crate::ConfigResource::is_about_security)) |
-/// | 6 and 7 | nothing: Kafka 4.4 has three levels more than 4.3, and clients see ours by Kafka's names |
-/// | 8 | the records that recovery from damage and loss needs, the planner's goals and flags, and tiered storage |
+/// The levels of [`METADATA_VERSION`] that this code reads; both ends inclusive. It writes only the highest.
 pub const METADATA_VERSION_LEVELS: (u16, u16) = (1, 8);
 
 /// Klamm's own feature. A release that changes stored data, or a rule that all nodes must share, adds one level.
@@ -41,50 +31,10 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// The feature whose level determines the transaction protocol: 2 is that of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// The feature whose level 1 lets topics turn on schema validation. An older broker would ignore their
-/// settings. It is no level of `metadata.version`, since Kafka's tools have no name for a higher one.
-pub const VALIDATION_VERSION: &str = "klamm.validation.version";
-
-/// The feature whose level 1 allows the records that guard deletions, such as those of the trash. An older
-/// node cannot read them, so it cannot be lowered. Mirrors need it too, since such a node would ignore them.
-pub const DELETION_VERSION: &str = "klamm.deletion.version";
-
-/// The level of [`DELETION_VERSION`] that enables everything that release 0.5.0 added to the stored data: the
-/// offsets and ACLs of deleted topics, the cluster-wide retention defaults, and the record of mirrors.
-pub const RELEASE_0_5_LEVEL: u16 = 2;
-
-/// The feature whose level 1 allows ACLs whose host is a network. An older broker would match no client with
-/// them, and so ignore a denial.
-pub const ACL_VERSION: &str = "klamm.acl.version";
-
-/// The level of `metadata.version` from which a partition may remember its last unclean election.
-pub const UNCLEAN_EPOCH_LEVEL: u16 = 2;
-
-/// The level of `metadata.version` from which the quorum has an id.
-pub const QUORUM_ID_LEVEL: u16 = 3;
-
-/// The level of `metadata.version` from which a broker can be known to serve some of its replicas and not
-/// others.
-pub const OFFLINE_REPLICAS_LEVEL: u16 = 4;
-
-/// The level of `metadata.version` from which there are users, ACLs, quotas and delegation tokens.
-pub const SECURITY_LEVEL: u16 = 5;
-
-/// The level of `metadata.version` from which an image has a [history](crate::HistoryImage), and can be
-/// restored.
-pub const HISTORY_LEVEL: u16 = 8;
-
-/// The level of `metadata.version` from which a partition has an
-/// [unverified ELR](crate::PartitionRegistration::unverified_elr).
-pub const UNVERIFIED_ELR_LEVEL: u16 = 8;
-
-/// The level of `metadata.version` from which the planner's [goals](crate::Goal) and
-/// [flags](crate::PlannerFlags) can be stored.
-pub const PLANNER_LEVEL: u16 = 8;
-
-/// The level of `metadata.version` from which partitions can have [records in an object
-/// store](crate::TiersImage).
-pub const TIER_LEVEL: u16 = 8;
+/// Features that gate nothing, since every cluster has their highest levels. Nodes of 0.6.0 still check them.
+const ACL_VERSION: &str = "klamm.acl.version";
+const DELETION_VERSION: &str = "klamm.deletion.version";
+const VALIDATION_VERSION: &str = "klamm.validation.version";
 
 /// The levels of a finalized 0.6.0, to which the first active controller raises older metadata.
 pub const MIGRATED_LEVELS: [(&str, u16); 8] = [
@@ -110,7 +60,7 @@ pub fn supported_features() -> Vec<FeatureRange> {
     vec![
         range(GROUP_VERSION, (0, 1)),
         range(ACL_VERSION, (0, 1)),
-        range(DELETION_VERSION, (0, RELEASE_0_5_LEVEL)),
+        range(DELETION_VERSION, (0, 2)),
         range(VALIDATION_VERSION, (0, 1)),
         range(KLAMM_VERSION, (0, RELEASE_0_7_LEVEL)),
         range(METADATA_VERSION, METADATA_VERSION_LEVELS),
@@ -120,16 +70,11 @@ pub fn supported_features() -> Vec<FeatureRange> {
     ]
 }
 
-/// The first of a topic's `settings` that turns on schema validation, and so needs [`VALIDATION_VERSION`].
+/// The first of a topic's `settings` that turns on schema validation.
 pub fn validation_switch(settings: &BTreeMap<String, String>) -> Option<&'static str> {
     ["confluent.key.schema.validation", "confluent.value.schema.validation", "klamm.value.schema.decoding"]
         .into_iter()
         .find(|name| settings.get(*name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")))
-}
-
-/// Whether the ACL that is stored under `key` has a network as its host, and so needs [`ACL_VERSION`].
-pub fn is_network_acl(key: &str) -> bool {
-    key.split('\0').nth(1).is_some_and(|host| host.contains('/'))
 }
 
 /// Finalized feature levels (KIP-584).
@@ -142,11 +87,6 @@ impl FeaturesImage {
     /// The level of `feature`; 0 if it is disabled.
     pub fn level(&self, feature: &str) -> u16 {
         self.levels.get(feature).copied().unwrap_or(0)
-    }
-
-    /// Whether the upgrade to 0.5.0 or later is finalized, so that no node of 0.4.0 can join.
-    pub fn is_finalized_for_0_5(&self) -> bool {
-        self.level(DELETION_VERSION) >= RELEASE_0_5_LEVEL
     }
 
     /// Whether these are the levels of a cluster that has not finalized 0.6.0. A new cluster has none yet.

@@ -41,7 +41,7 @@ pub struct HistoryPosition {
     pub records: u64,
 }
 
-/// The timelines of an image. There are none below [`HISTORY_LEVEL`](crate::HISTORY_LEVEL).
+/// The timelines of an image. Metadata that awaits its migration may have none.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HistoryImage {
     past: Arc<Vec<Timeline>>,

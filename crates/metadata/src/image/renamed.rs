@@ -14,7 +14,7 @@ use crate::{ClusterStateKey, ConfigResource, MetadataImage, MetadataRecord, Topi
 impl MetadataImage {
     /// The id by which clients know the topic with this stored id.
     pub fn public_id(&self, stored: TopicId) -> TopicId {
-        self.assigned_public_id(stored).unwrap_or(stored)
+        self.renaming(stored).and_then(|public| public.parse().ok()).unwrap_or(stored)
     }
 
     /// The stored id of the topic that has or once had this public id. An unknown id is returned unchanged.
@@ -31,21 +31,12 @@ impl MetadataImage {
         topic.filter(|topic| self.public_id(topic.id) == public)
     }
 
-    /// Whether clients have seen the topic's id under another name, because a node or a tool of 0.5.0 was involved.
-    pub fn is_renamed_with_same_id(&self, stored: TopicId) -> bool {
-        self.renaming(stored).is_some() && self.assigned_public_id(stored).is_none()
-    }
-
     /// The records that note the new name of `topic`, and forget the topics that are erased.
     pub fn records_of_renaming(&self, topic: &TopicImage, name: &TopicName) -> Vec<MetadataRecord> {
         let public = self.public_id(topic.id).renamed(topic.name.as_str(), name.as_str());
         let record = |topic: TopicId, value| ClusterStateKey::Renamed.record(topic, value);
         let erased = self.renamed_topics().filter(|id| self.live_or_trashed_topic(*id).is_none());
         erased.map(|id| record(id, None)).chain([record(topic.id, Some(public.to_string()))]).collect()
-    }
-
-    fn assigned_public_id(&self, stored: TopicId) -> Option<TopicId> {
-        self.renaming(stored)?.parse().ok()
     }
 
     fn renaming(&self, stored: TopicId) -> Option<&str> {

@@ -1,8 +1,7 @@
 //! Says which brokers cannot read the object store, so that elections for tiered partitions take them last,
 //! and which stores the cluster has used, so that it does not take an empty mount point for a new one.
 //!
-//! Each such broker and each such store has an entry among the settings of [`ConfigResource::Planner`]. Nodes
-//! of earlier releases store it without reading it.
+//! Each such broker and each such store has an entry among the settings of [`ConfigResource::Planner`].
 
 use klamm_types::BrokerId;
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use klamm_types::{BrokerId, PartitionId, Timestamp, TopicId};
 
-use super::features::{DELETION_VERSION, METADATA_VERSION, UNVERIFIED_ELR_LEVEL};
 use super::topics::TopicImage;
 use crate::{MetadataImage, PartitionRegistration, PersistentMap, ReplayError};
 
@@ -130,13 +129,6 @@ impl TrashImage {
 }
 
 impl MetadataImage {
-    /// Whether the cluster's features allow the trash. It needs the unverified ELR too, because replicas
-    /// compare their logs after an undelete.
-    pub fn has_trash(&self) -> bool {
-        self.features.level(DELETION_VERSION) >= 1
-            && self.features.level(METADATA_VERSION) >= UNVERIFIED_ELR_LEVEL
-    }
-
     /// The topic with this id, whether it exists or is in the trash.
     pub fn live_or_trashed_topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.topic(id).or_else(|| Some(&self.trash.topic(id)?.topic))

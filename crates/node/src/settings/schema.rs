@@ -4,16 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_config::{
-    BrokerLayers, ConnectionLimits, DynamicError, Kind, MEMBER_LOCKS_SETTING, ServerSettings, Table,
-    ValueError, check_dynamic_server, check_group, check_group_settings, check_topic, keys,
+    BrokerLayers, ConnectionLimits, DynamicError, Kind, ServerSettings, Table, ValueError,
+    check_dynamic_server, check_group, check_group_settings, check_topic, keys,
 };
 use klamm_control::{ConfigSchema, ConfigValueError};
 use klamm_kafka_api::is_internal;
 use klamm_log::{LogConfig, RemoteConflict};
-use klamm_metadata::{
-    ConfigResource, DELETION_VERSION, MetadataImage, REMOTE_STORAGE_ENABLE, TopicImage, VALIDATION_VERSION,
-    validation_switch,
-};
+use klamm_metadata::{ConfigResource, MetadataImage, REMOTE_STORAGE_ENABLE, TopicImage, validation_switch};
 use klamm_registry::RegistryOptions;
 
 /// The dynamic settings that the controller reads only for the cluster as a whole.
@@ -49,28 +46,23 @@ impl TableSchema {
         LogConfig::from_kept_broker_properties(&own.chain(stored).chain(dynamic).collect()).0
     }
 
-    /// Schema validation needs brokers that all apply it, and a topic that serializers write.
+    /// Schema validation needs a topic that serializers write.
     fn check_validation(
         &self,
-        image: &MetadataImage,
         topic: &str,
         settings: &BTreeMap<String, String>,
     ) -> Result<(), ConfigValueError> {
         let Some(key) = validation_switch(settings) else { return Ok(()) };
         let has_schemas =
             topic == RegistryOptions::TOPIC || topic == self.started_with.get(keys::KLAMM_REGISTRY_TOPIC);
-        let allowed = if has_schemas || is_internal(topic) {
-            format!("{topic} is an internal topic, whose records have no schema ids")
-        } else if image.features.level(VALIDATION_VERSION) == 0 {
-            format!("it needs the feature {VALIDATION_VERSION}; raise it with `klamm cluster upgrade`")
-        } else {
+        if !has_schemas && !is_internal(topic) {
             return Ok(());
-        };
+        }
+        let allowed = format!("{topic} is an internal topic, whose records have no schema ids");
         Err(ConfigValueError::BadValue { key: key.to_owned(), value: "true".to_owned(), allowed })
     }
 
-    /// A broker of 0.3.0 would ignore dynamic limits on connections, and no change may lock out all clients of
-    /// a broker. This node's settings stand in for those that the brokers were started with.
+    /// No change may lock out all clients of a broker. This node's settings stand in for those of the brokers.
     fn check_connection_limits(
         &self,
         image: &MetadataImage,
@@ -78,9 +70,10 @@ impl TableSchema {
         settings: &BTreeMap<String, String>,
     ) -> Result<(), ConfigValueError> {
         let is_changed =
-            |key: &&str| settings.get(*key).map(String::as_str) != image.configs.value(resource, key);
-        let Some(key) = ConnectionLimits::SETTINGS.into_iter().find(is_changed) else { return Ok(()) };
-        require_feature(image, settings, key)?;
+            |key: &str| settings.get(key).map(String::as_str) != image.configs.value(resource, key);
+        if !ConnectionLimits::SETTINGS.into_iter().any(is_changed) {
+            return Ok(());
+        }
         let stored =
             |resource: &ConfigResource| image.configs.resource(resource).cloned().unwrap_or_default();
         let check = |own: &BTreeMap<String, String>, all: &BTreeMap<String, String>| {
@@ -119,45 +112,6 @@ fn check_defaults(image: &MetadataImage, defaults: &LogConfig) -> Result<(), Rem
     let rule =
         format!("the topic {} has remote records; set its own cleanup.policy=delete first", topic.name);
     Err(RemoteConflict { name: "log.cleanup.policy", value: defaults.cleanup_policy.to_string(), rule })
-}
-
-/// Refuses a value of `key`, which a broker of 0.3.0 would ignore. No such broker is in a cluster that has
-/// [`DELETION_VERSION`], and that feature cannot be lowered.
-fn require_feature(
-    image: &MetadataImage,
-    settings: &BTreeMap<String, String>,
-    key: &str,
-) -> Result<(), ConfigValueError> {
-    match settings.get(key) {
-        Some(value) if image.features.level(DELETION_VERSION) == 0 => Err(ConfigValueError::BadValue {
-            key: key.to_owned(),
-            value: value.clone(),
-            allowed: format!(
-                "it needs the feature {DELETION_VERSION}; raise it with `klamm cluster upgrade`"
-            ),
-        }),
-        _ => Ok(()),
-    }
-}
-
-/// Refuses the expirations that a broker of 0.4.0 would not lower below the value in its file.
-fn check_expirations(
-    image: &MetadataImage,
-    settings: &BTreeMap<String, String>,
-) -> Result<(), ConfigValueError> {
-    let names = [
-        keys::OFFSETS_RETENTION_MINUTES.name(),
-        keys::PRODUCER_ID_EXPIRATION_MS.name(),
-        keys::TRANSACTIONAL_ID_EXPIRATION_MS.name(),
-    ];
-    match names.into_iter().find_map(|name| settings.get_key_value(name)) {
-        Some((key, value)) if !image.features.is_finalized_for_0_5() => Err(ConfigValueError::BadValue {
-            key: key.clone(),
-            value: value.clone(),
-            allowed: format!("it needs level 2 of {DELETION_VERSION}; raise it with `klamm cluster upgrade`"),
-        }),
-        _ => Ok(()),
-    }
 }
 
 fn table_of(resource: &ConfigResource) -> Table {
@@ -231,7 +185,7 @@ impl ConfigSchema for TableSchema {
         }
     }
 
-    /// The settings that need a feature, the rules of schema validation, and those of tiered storage with the
+    /// The rules of schema validation, of connection limits, and those of tiered storage with the
     /// defaults that all brokers have now.
     fn validate_change(
         &self,
@@ -240,11 +194,9 @@ impl ConfigSchema for TableSchema {
         settings: &BTreeMap<String, String>,
     ) -> Result<(), ConfigValueError> {
         match resource {
-            ConfigResource::Topic(topic) => self.check_validation(image, topic.as_str(), settings)?,
-            ConfigResource::Group(_) => require_feature(image, settings, MEMBER_LOCKS_SETTING)?,
+            ConfigResource::Topic(topic) => self.check_validation(topic.as_str(), settings)?,
             ConfigResource::Broker(_) | ConfigResource::BrokerDefault => {
                 self.check_connection_limits(image, resource, settings)?;
-                check_expirations(image, settings)?;
             }
             _ => {}
         }
@@ -387,32 +339,6 @@ mod tests {
         let allowed = "it must be from 45000 to 60000".to_owned();
         let bad = ConfigValueError::BadValue { key: name.to_owned(), value: "44999".to_owned(), allowed };
         assert_eq!(check("44999"), Err(bad));
-    }
-
-    #[test]
-    fn the_limit_on_a_members_locks_is_refused_while_older_nodes_may_run() {
-        let schema = TableSchema::new(Arc::default());
-        let check = |name: &str| {
-            let settings = BTreeMap::from([(name.to_owned(), "2".to_owned())]);
-            schema.validate_change(
-                &MetadataImage::default(),
-                &ConfigResource::Group("g".to_owned()),
-                &settings,
-            )
-        };
-        assert!(check(MEMBER_LOCKS_SETTING).unwrap_err().to_string().contains("klamm cluster upgrade"));
-        assert_eq!(check("share.delivery.count.limit"), Ok(()));
-    }
-
-    #[test]
-    fn dynamic_limits_on_connections_are_refused_while_older_nodes_may_run() {
-        let schema = TableSchema::new(Arc::default());
-        for (name, value) in ConnectionLimits::SETTINGS.into_iter().zip(["5", "app:5"]) {
-            let settings = BTreeMap::from([(name.to_owned(), value.to_owned())]);
-            let checked =
-                schema.validate_change(&MetadataImage::default(), &ConfigResource::BrokerDefault, &settings);
-            assert!(checked.unwrap_err().to_string().contains("klamm cluster upgrade"), "{name}");
-        }
     }
 
     #[test]

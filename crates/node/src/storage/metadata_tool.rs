@@ -55,8 +55,6 @@ pub enum MetadataToolError {
     NotLost { voters: String },
     #[error("{} belongs to another cluster or quorum than {}; leave out the wrong one, or move its files away", one.display(), other.display())]
     Unrelated { one: PathBuf, other: PathBuf },
-    #[error(transparent)]
-    Image(#[from] klamm_control::RestoreError),
 }
 
 /// The metadata that was backed up or recovered.
@@ -125,7 +123,7 @@ pub fn recover_quorum(sources: &Sources, files: &[PathBuf]) -> Result<MetadataRe
     let (source, newest) = found.newest(MetadataToolError::NothingToRecover)?;
     found.check_related(&config, &source, &newest)?;
     check_lost(if found.voters.is_empty() { &new_voters } else { &found.voters })?;
-    let image = stopped::recovered_image(&newest.image)?;
+    let image = stopped::recovered_image(&newest.image);
     config.cluster_id = Some(newest.cluster_id);
     let formatted = format_directories(&RealFs, &config).map_err(NodeError::from)?.formatted;
     formatted.iter().for_each(|dir| keep_to_owner(dir));

@@ -107,7 +107,7 @@ pub struct HeartbeatRequest {
     /// refutes a report that it is unresponsive nor unfences it.
     #[prost(bool, tag = "7")]
     pub hears_no_peer: bool,
-    /// The machine's clock, in milliseconds since 1970. Releases up to 7376100 do not send it.
+    /// The machine's clock, in milliseconds since 1970.
     #[prost(int64, optional, tag = "9")]
     pub wall_time_ms: ::core::option::Option<i64>,
     /// The defaults of the broker's file that delete, as NAME=VALUE;NAME=VALUE. Sent until its metadata has them.
@@ -146,7 +146,6 @@ pub struct HeartbeatAccepted {
     /// In force from this answer on; it grows after long pauses.
     #[prost(uint32, tag = "4")]
     pub session_timeout_ms: u32,
-    /// Releases up to 7376100 send none of the following fields.
     #[prost(enumeration = "ClockAgreement", tag = "6")]
     pub clock_agreement: i32,
     /// The cluster's time in milliseconds since 1970, with AGREED and ALONE.
@@ -185,7 +184,7 @@ pub struct ReportOfflineReplicasRequest {
     /// replica is in sync; a follower leaves the ISR.
     #[prost(message, repeated, tag = "4")]
     pub full: ::prost::alloc::vec::Vec<OfflineReplica>,
-    /// A report with this field has no replicas. Controllers before 0.4.0 ignore it.
+    /// A report with this field has no replicas.
     #[prost(enumeration = "StoreAccess", tag = "5")]
     pub store_access: i32,
 }
@@ -658,11 +657,11 @@ pub struct NewTopic {
     #[prost(message, repeated, tag = "5")]
     pub configs: ::prost::alloc::vec::Vec<ConfigEntry>,
     /// Drawn at random for this request; 0 for none. It becomes the second half of the topic's id, so a repeated
-    /// request knows its own topic and succeeds again. Controllers up to 0.4.0 ignore it.
+    /// request knows its own topic and succeeds again.
     #[prost(fixed64, tag = "6")]
     pub token: u64,
     /// The broker's `num.partitions` and `default.replication.factor`; 0 if unknown. They replace a controller's
-    /// default of 1. Controllers up to 0.5.0 ignore them.
+    /// default of 1.
     #[prost(uint32, tag = "7")]
     pub broker_partitions: u32,
     #[prost(uint32, tag = "8")]
@@ -754,8 +753,7 @@ pub mod change_trash {
         /// Whether a partition may come back without a complete replica.
         #[prost(bool, tag = "2")]
         pub accept_loss: bool,
-        /// The name for a topic that has new_name; empty: such a topic is an error. This field and the following ones
-        /// need klamm.deletion.version 2.
+        /// The name for a topic that has new_name; empty: such a topic is an error.
         #[prost(string, tag = "3")]
         pub aside_name: ::prost::alloc::string::String,
         /// If set, the undelete is only checked, and writes to that topic pause for so long; 0 ends the pause.

@@ -420,7 +420,6 @@ pub enum RecordType {
     ImageRestored = 20,
     PartitionTiered = 21,
     TierTombstone = 22,
-    /// The records of the trash need klamm.deletion.version 1.
     TopicTrashed = 26,
     TopicPurged = 27,
     TopicUndeleted = 28,
@@ -691,8 +690,7 @@ pub struct StoredImage {
     /// Each an encoded `SnapshotPart`.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub parts: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Each an encoded `CommittedEntries`, to be replayed on the snapshot. Only a broker's copy has any, and releases up
-    /// to 0.5.0 ignore them.
+    /// Each an encoded `CommittedEntries`, to be replayed on the snapshot. Only a broker's copy has any.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub changes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }

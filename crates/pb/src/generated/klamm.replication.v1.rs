@@ -98,21 +98,20 @@ pub struct PartitionFetch {
     /// A leader that knows of a higher one answers at once, even without records (KIP-1166).
     #[prost(int64, tag = "9")]
     pub high_watermark: i64,
-    /// `offset` if absent. It may be lower only if the leader has sent `log_end_offset` in this leader epoch.
+    /// `offset` if absent.
     #[prost(int64, optional, tag = "10")]
     pub flushed_offset: ::core::option::Option<i64>,
-    /// Lowers `partition_bytes_max` for this fetch. Leaders of earlier releases ignore it.
+    /// Lowers `partition_bytes_max` for this fetch.
     #[prost(uint32, optional, tag = "11")]
     pub bytes_max: ::core::option::Option<u32>,
     /// The follower's log is empty, and it wants no records that the object store has (KIP-1023).
     #[prost(bool, tag = "12")]
     pub skips_tiered: bool,
     /// The follower cannot serve the records below this offset, because they are neither on its disk nor in a store that
-    /// it can read. Brokers before 0.4.0 neither send nor read it.
+    /// it can read.
     #[prost(int64, tag = "13")]
     pub lacks_until: i64,
-    /// The log start that survives a crash of the follower; `log_start_offset` if absent. Brokers up to 0.4.0 neither send
-    /// nor read it.
+    /// The log start that survives a crash of the follower; `log_start_offset` if absent.
     #[prost(int64, optional, tag = "14")]
     pub flushed_start_offset: ::core::option::Option<i64>,
 }
@@ -177,7 +176,7 @@ pub struct FetchedRecords {
     /// fetch, and the bounds of the last one count.
     #[prost(bool, tag = "4")]
     pub continues: bool,
-    /// Absent from leaders that do not know `flushed_offset`.
+    /// The leader's log end. Without it, a follower of 0.6.0 waits for each flush before it fetches.
     #[prost(int64, optional, tag = "5")]
     pub log_end_offset: ::core::option::Option<i64>,
     /// The end of the last tombstone or marker that compaction has removed; 0 in a response without batches.
@@ -463,9 +462,6 @@ pub struct PingResponse {
     /// Its process waits for the CPU. `silence_timeout_ms` is then twice the configured one.
     #[prost(bool, tag = "3")]
     pub is_busy: bool,
-    /// Only release 0.5.0 uses it: for how long its threads for clients or metadata have made no progress.
-    #[prost(uint32, tag = "4")]
-    pub stalled_ms: u32,
     /// It has acknowledged records with `acks=1` since its start, so a successor must call HandOver.
     #[prost(bool, tag = "5")]
     pub needs_hand_over: bool,

@@ -81,7 +81,7 @@ pub struct Marker {
     pub bumps_epoch: bool,
     #[prost(message, repeated, tag = "6")]
     pub partitions: ::prost::alloc::vec::Vec<Partition>,
-    /// For each partition, the leader epoch in which the marker may be written. Empty from brokers of an older version.
+    /// For each partition, the leader epoch in which the marker may be written.
     #[prost(int32, repeated, tag = "7")]
     pub leader_epochs: ::prost::alloc::vec::Vec<i32>,
 }

@@ -3,7 +3,7 @@
 //! reservation also marks the topic as one that backups need. See
 //! `docs/internals/decisions/0026-schema-ids-are-reserved.md`.
 //!
-//! Apache Kafka and older versions of Klamm take no reservations. The registry then works without them.
+//! Apache Kafka takes no reservations. The registry then works without them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

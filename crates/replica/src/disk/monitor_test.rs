@@ -174,7 +174,7 @@ fn a_saturated_disk_is_demoted_only_if_a_faster_one_has_a_comparable_load() {
     };
     assert!(!is_demoted(25, 600, [Some(0), Some(5)]));
     assert!(is_demoted(25, 600, [Some(0), Some(25)]));
-    assert!(is_demoted(25, 600, [Some(0), None]), "the load of an older broker is unknown");
+    assert!(is_demoted(25, 600, [Some(0), None]), "the load of one peer is unknown");
     assert!(is_demoted(1, 600, [Some(0); 2]), "this load saturates no disk");
     assert!(is_demoted(25, 2_500, [Some(0); 2]), "no load explains this latency");
 }

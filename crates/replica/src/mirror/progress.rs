@@ -3,23 +3,12 @@
 
 use klamm_types::{Offset, Timestamp};
 
-/// The most characters of a failure's reason that a leader keeps.
-const FAILURE_CHARS_MAX: usize = 500;
-
-/// What a copier says about the source in a request.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct SourceReport {
-    /// The high watermark of the source.
-    pub end: Option<Offset>,
-    /// Why the copier cannot go on.
-    pub failure: Option<String>,
-}
-
 /// What a leader has heard from copiers since its election.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MirrorProgress {
     heard_at: Timestamp,
-    last: SourceReport,
+    /// The high watermark of the source in the last report.
+    source_end: Option<Offset>,
     /// The copy has all that the source had before this time.
     behind_since: Timestamp,
     /// An end offset of the source, and when it was reported. Once the copy reaches the offset,
@@ -38,6 +27,7 @@ pub struct MirrorLag {
     pub behind_ms: u64,
     /// The time since the last request of a copier, or since the election.
     pub silent_ms: u64,
+    /// The failure in the record of the mirror, if the caller adds it.
     pub failure: Option<String>,
 }
 
@@ -51,37 +41,31 @@ impl MirrorLag {
 impl MirrorProgress {
     pub fn new(elected_at: Timestamp) -> Self {
         let awaited = (Offset::ZERO, elected_at);
-        Self { heard_at: elected_at, last: SourceReport::default(), behind_since: elected_at, awaited }
+        Self { heard_at: elected_at, source_end: None, behind_since: elected_at, awaited }
     }
 
-    /// Notes a request. One that says nothing about the source is not from a running copier.
-    pub fn on_report(&mut self, now: Timestamp, high_watermark: Offset, report: SourceReport) {
-        if report == SourceReport::default() {
-            return;
+    /// Notes a request of a running copier, which has seen the source end at `end`.
+    pub fn on_report(&mut self, now: Timestamp, high_watermark: Offset, end: Offset) {
+        if self.source_end.is_none_or(|known| known <= high_watermark) {
+            self.behind_since = now;
+            self.awaited = (end, now);
+        } else if self.awaited.0 <= high_watermark {
+            self.behind_since = self.awaited.1;
+            self.awaited = (end, now);
         }
-        if let Some(end) = report.end {
-            if self.last.end.is_none_or(|known| known <= high_watermark) {
-                self.behind_since = now;
-                self.awaited = (end, now);
-            } else if self.awaited.0 <= high_watermark {
-                self.behind_since = self.awaited.1;
-                self.awaited = (end, now);
-            }
-            self.last.end = Some(end);
-        }
+        self.source_end = Some(end);
         self.heard_at = now;
-        self.last.failure = report.failure.map(|reason| reason.chars().take(FAILURE_CHARS_MAX).collect());
     }
 
     pub fn lag(&self, now: Timestamp, high_watermark: Offset) -> MirrorLag {
         let since = |time| u64::try_from(now.millis_since(time)).unwrap_or(0);
-        let is_behind = self.last.end.is_some_and(|end| end > high_watermark);
+        let is_behind = self.source_end.is_some_and(|end| end > high_watermark);
         MirrorLag {
             end: high_watermark,
-            source_end: self.last.end,
+            source_end: self.source_end,
             behind_ms: if is_behind { since(self.behind_since) } else { 0 },
             silent_ms: since(self.heard_at),
-            failure: self.last.failure.clone(),
+            failure: None,
         }
     }
 }
@@ -90,17 +74,13 @@ impl MirrorProgress {
 mod tests {
     use super::*;
 
-    fn ends_at(end: i64) -> SourceReport {
-        SourceReport { end: Some(Offset(end)), failure: None }
-    }
-
     #[test]
     fn a_steady_backlog_never_looks_smaller_than_it_is() {
         let mut progress = MirrorProgress::new(Timestamp(0));
         // The source gets one record in each millisecond, and the copy gets it 100 ms later.
         for now in (0..2_000).step_by(10) {
             let copied = Offset((now - 100).max(0));
-            progress.on_report(Timestamp(now), copied, ends_at(now));
+            progress.on_report(Timestamp(now), copied, Offset(now));
             let lag = progress.lag(Timestamp(now), copied);
             assert!(now < 200 || (100..=200).contains(&lag.behind_ms), "{lag:?} at {now}");
         }
@@ -110,23 +90,11 @@ mod tests {
     fn a_quiet_source_has_no_lag_and_new_records_count_from_their_report() {
         let mut progress = MirrorProgress::new(Timestamp(0));
         assert_eq!(progress.lag(Timestamp(5), Offset(7)).records(), None);
-        progress.on_report(Timestamp(10), Offset(7), ends_at(7));
+        progress.on_report(Timestamp(10), Offset(7), Offset(7));
         let quiet = progress.lag(Timestamp(5_000), Offset(7));
         assert_eq!((quiet.records(), quiet.behind_ms, quiet.silent_ms), (Some(0), 0, 4_990));
-        progress.on_report(Timestamp(5_000), Offset(7), ends_at(9));
+        progress.on_report(Timestamp(5_000), Offset(7), Offset(9));
         let behind = progress.lag(Timestamp(5_020), Offset(7));
         assert_eq!((behind.records(), behind.behind_ms), (Some(2), 20));
-    }
-
-    #[test]
-    fn a_probe_neither_ends_the_silence_nor_clears_a_failure() {
-        let mut progress = MirrorProgress::new(Timestamp(0));
-        let failure = Some("diverged".to_owned());
-        progress.on_report(Timestamp(10), Offset(7), SourceReport { end: None, failure: failure.clone() });
-        progress.on_report(Timestamp(20), Offset(7), SourceReport::default());
-        let lag = progress.lag(Timestamp(30), Offset(7));
-        assert_eq!((lag.silent_ms, lag.failure), (20, failure));
-        progress.on_report(Timestamp(40), Offset(7), ends_at(7));
-        assert_eq!(progress.lag(Timestamp(40), Offset(7)).failure, None);
     }
 }

@@ -43,7 +43,6 @@ fn records(end: i64, epoch_starts: &[(i32, i64)], high_watermark: i64, log_start
         epoch_starts,
         high_watermark: Offset(high_watermark),
         log_start_offset: Offset(log_start),
-        leader_end_offset: Some(Offset(end)),
     }
 }
 
@@ -102,11 +101,9 @@ fn it_acknowledges_records_only_after_their_flush() {
     );
 }
 
-/// Appends the record at `offset`, which the fetch `id` has returned from a leader whose log ends at
-/// `leader_end`.
-fn copy_one(solo: &mut Solo, id: u64, offset: i64, leader_end: Option<i64>) -> Vec<Effect> {
-    let leader_end_offset = leader_end.map(Offset);
-    let one = FetchedRecords { leader_end_offset, ..records(offset + 1, &[(5, offset)], 0, 0) };
+/// Appends the record at `offset`, which the fetch `id` has returned.
+fn copy_one(solo: &mut Solo, id: u64, offset: i64) -> Vec<Effect> {
+    let one = records(offset + 1, &[(5, offset)], 0, 0);
     solo.step(answered(id, FetchResponse::Records(one)));
     let effects = solo.step(appended(offset + 1));
     assert_eq!(effects[..2], [Effect::AdvanceLogEnd(Offset(offset + 1)), Effect::Flush(token(offset + 1))]);
@@ -125,12 +122,12 @@ fn ahead(offset: i64, flushed: i64) -> FollowerFetch {
 #[test]
 fn it_fetches_during_the_flush_and_reports_each_flush() {
     let mut solo = Solo::following(LogPosition::empty());
-    assert_eq!(copy_one(&mut solo, 1, 0, Some(3)), [fetches(2, 2, ahead(1, 0))]);
-    assert_eq!(copy_one(&mut solo, 2, 1, Some(3)), [fetches(3, 2, ahead(2, 0))]);
+    assert_eq!(copy_one(&mut solo, 1, 0), [fetches(2, 2, ahead(1, 0))]);
+    assert_eq!(copy_one(&mut solo, 2, 1), [fetches(3, 2, ahead(2, 0))]);
     let report = Effect::ReportFlushed { leader: BrokerId(2), fetch: ahead(2, 1) };
     assert_eq!(solo.step(Event::Flushed(token(1))), [report]);
     assert_eq!(solo.step(Event::Tick), [], "it is reported once");
-    assert_eq!(copy_one(&mut solo, 3, 2, Some(3)), [fetches(4, 2, ahead(3, 1))]);
+    assert_eq!(copy_one(&mut solo, 3, 2), [fetches(4, 2, ahead(3, 1))]);
     let report = Effect::ReportFlushed { leader: BrokerId(2), fetch: ahead(3, 3) };
     assert_eq!(solo.step(Event::Flushed(token(3))), [report]);
 }
@@ -139,20 +136,16 @@ fn it_fetches_during_the_flush_and_reports_each_flush() {
 fn it_fetches_a_burst_without_waiting_for_its_disk() {
     let mut solo = Solo::following(LogPosition::empty());
     for (id, offset) in (1..).zip(0..50) {
-        assert_eq!(copy_one(&mut solo, id, offset, Some(100)), [fetches(id + 1, 2, ahead(offset + 1, 0))]);
+        assert_eq!(copy_one(&mut solo, id, offset), [fetches(id + 1, 2, ahead(offset + 1, 0))]);
     }
 }
 
 #[test]
-fn a_leader_of_the_first_format_version_only_gets_fetches_that_acknowledge_their_offset() {
+fn the_first_fetch_from_a_new_leader_waits_for_the_flush() {
     let mut solo = Solo::following(LogPosition::empty());
-    assert_eq!(copy_one(&mut solo, 1, 0, None), []);
-    assert_eq!(solo.step(Event::Tick), []);
-    assert_eq!(solo.step(Event::Flushed(token(1))), [fetches(2, 2, ahead(1, 1))]);
-    // What the leader of one epoch supports says nothing about the next one.
-    assert_eq!(copy_one(&mut solo, 2, 1, Some(9)), [fetches(3, 2, ahead(2, 1))]);
-    assert_eq!(solo.step(image(registration(3, &[1, 2, 3], 6, 6))), [Effect::CancelFetch(FetchId(3))]);
-    assert_eq!(solo.step(Event::Flushed(token(2))), [fetches(4, 3, fetch(6, 2, 5, 0, 0))]);
+    assert_eq!(copy_one(&mut solo, 1, 0), [fetches(2, 2, ahead(1, 0))]);
+    assert_eq!(solo.step(image(registration(3, &[1, 2, 3], 6, 6))), [Effect::CancelFetch(FetchId(2))]);
+    assert_eq!(solo.step(Event::Flushed(token(1))), [fetches(3, 3, fetch(6, 1, 5, 0, 0))]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Serves the [urgent](crate::TrafficClass::is_urgent) connections of a listener on one runtime, and the rest on another.
 //!
 //! The first frame of an HTTP/2 connection has the caller's settings (RFC 9113, 3.4), and one of them marks it as
-//! urgent. Nodes of release 0.4.0 and older mark none.
+//! urgent.
 
 use std::io;
 use std::os::fd::AsFd as _;

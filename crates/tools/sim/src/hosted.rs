@@ -481,7 +481,6 @@ impl Hosted {
             epoch_starts,
             high_watermark: bounds.high_watermark,
             log_start_offset: bounds.log_start_offset,
-            leader_end_offset: Some(bounds.log_end_offset),
         });
         self.send_answer(id, answer, records, out);
     }

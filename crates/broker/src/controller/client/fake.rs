@@ -313,7 +313,11 @@ impl BrokerLifecycle for Service {
                     use pb::heartbeat_response::Result as Outcome;
                     let result = Some(match script.heartbeat_rejection {
                         Some(code) => Outcome::Refusal(rejection(code)),
-                        None => Outcome::Accepted(script.accepted),
+                        None => Outcome::Accepted(pb::HeartbeatAccepted {
+                            clock_agreement: pb::ClockAgreement::Alone.into(),
+                            agreed_time_ms: crate::Clock::own_wall().0,
+                            ..script.accepted
+                        }),
                     });
                     pb::HeartbeatResponse { sequence: heartbeat.sequence, result }
                 });

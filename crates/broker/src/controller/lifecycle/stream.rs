@@ -1,6 +1,5 @@
 //! The streams of a session, one after the other, to the active controller.
 
-use klamm_metadata::{METADATA_VERSION, PLANNER_LEVEL};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_client::BrokerLifecycleClient;
 use klamm_rpc::{Deadline, NodeAddress, RpcError};
@@ -185,13 +184,12 @@ impl<'a> SessionStreams<'a> {
         })
     }
 
-    /// Returns the deletion defaults for the next heartbeat, or `None` if the metadata has them or cannot
-    /// store them. An image from before this registration may be outdated, so they are then always sent.
+    /// Returns the deletion defaults for the next heartbeat, or `None` if the metadata has them. An image from
+    /// before this registration may be outdated, so they are then always sent.
     fn defaults_to_report(&self, broker: BrokerId) -> Option<String> {
         let image = self.options.cache.image();
-        let is_settled = image.provenance.last_offset.0 >= self.epoch
-            && (image.features.level(METADATA_VERSION) < PLANNER_LEVEL
-                || image.has_file(broker, self.options.defaults));
+        let is_settled =
+            image.provenance.last_offset.0 >= self.epoch && image.has_file(broker, self.options.defaults);
         (!is_settled).then(|| self.options.defaults.to_string())
     }
 

@@ -40,7 +40,6 @@ impl TimeKeeper {
         }
         let current_at = self.current_at(response, sent_at, applied);
         let verdict = ClockVerdict::from_pb(response.clock_agreement(), response.agreed_time_ms);
-        let verdict = verdict.unwrap_or_else(|| ClockVerdict::Alone(Clock::own_wall()));
         let mut state = self.clock.agreement();
         let jump_ms = state.clock.on_verdict(now, verdict);
         if let Some(at) = current_at {
@@ -62,9 +61,7 @@ impl TimeKeeper {
         sent_at: Timestamp,
         applied: Offset,
     ) -> Option<Timestamp> {
-        let Some(offset) = response.metadata_offset.map(Offset) else {
-            return response.caught_up.then_some(sent_at);
-        };
+        let offset = Offset(response.metadata_offset());
         if applied >= offset {
             self.awaited = None;
             return Some(sent_at);

@@ -516,7 +516,6 @@ impl SessionTask {
                 records: batches,
                 high_watermark: Offset(high_watermark),
                 log_start_offset: Offset(log_start_offset),
-                log_end_offset: log_end_offset.map(Offset),
                 removed_end: Offset(removed_end),
                 is_acknowledged,
             };

@@ -43,7 +43,7 @@ pub(super) fn has_used_any_store(image: &MetadataImage) -> bool {
 }
 
 /// Notes in the metadata that `store` has a claim of this cluster. The next survey repeats a change that has
-/// failed, or that a controller of release 0.3.0 has refused.
+/// failed.
 pub(super) async fn note_used(store: &Store, controller: &ControllerClient) {
     let (key, value) = used_store_entry(&store.to_string());
     let kind = pb::config_operation::Kind::Set.into();

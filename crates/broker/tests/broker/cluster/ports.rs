@@ -203,17 +203,9 @@ async fn answer(theirs: &PartitionHandle, fetch: &FollowerFetch) -> Result<Fetch
     let Ok(slice) = theirs.read_for_follower(&bounds, 1 << 20) else { return Ok(FetchOutcome::Unreachable) };
     let records = slice.map(|slice| slice.to_vec().unwrap()).unwrap_or_default().into();
     let (high_watermark, log_start_offset) = (bounds.high_watermark, bounds.log_start_offset);
-    let log_end_offset = Some(bounds.log_end_offset);
     let removed_end = theirs.log().removed_end();
     let is_acknowledged = !theirs.log().is_awaited();
-    Ok(FetchOutcome::Records {
-        records,
-        high_watermark,
-        log_start_offset,
-        log_end_offset,
-        removed_end,
-        is_acknowledged,
-    })
+    Ok(FetchOutcome::Records { records, high_watermark, log_start_offset, removed_end, is_acknowledged })
 }
 
 /// The controller's response to a proposal.

@@ -152,7 +152,7 @@ async fn planned(admin: &Admin, args: &UndeleteArgs, topic: &DeletedTopic) -> Re
         keeps_acls: args.keep_acls,
     };
     let mut plan = Plan::new(admin, topic.clone(), request).await?;
-    // Scripts for 0.4.0 have no --yes, and expect the topic back with no permission added.
+    // A script without --yes gets the topic back with no permission added.
     let is_unattended = !args.dry_run && !args.confirm.is_possible();
     if is_unattended && plan.gives_access() && !plan.needs_removed_acls(admin).await {
         plan.request.keeps_acls = true;
@@ -253,7 +253,7 @@ async fn not_in_trash(admin: &Admin, args: &UndeleteArgs, stdout: &mut impl Writ
                 "{new_name} exists with the id {id}, and no deleted {name} is left in the trash"
             ),
             hint: match TrashAdmin::new(admin.clone()).facts(new_name, id).await {
-                Ok(Some(facts)) if !facts.is_undeleted => trash::LIST_HINT,
+                Ok(facts) if !facts.is_undeleted => trash::LIST_HINT,
                 _ => "an earlier undelete may have brought it back; `klamm topic describe` shows its records",
             },
         }),

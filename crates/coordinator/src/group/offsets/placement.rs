@@ -50,11 +50,8 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Returns `None` for an unknown topic, and for all topics while the cluster's features allow no moves.
+    /// Returns `None` for an unknown topic.
     pub(super) fn of(image: &MetadataImage, topic: TopicId) -> Option<Self> {
-        if !image.features.is_finalized_for_0_5() {
-            return None;
-        }
         let Some(live) = image.topics.topic(topic) else {
             return image
                 .trash

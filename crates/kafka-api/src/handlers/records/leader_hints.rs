@@ -44,13 +44,8 @@ impl<'a> LeaderHints<'a> {
     }
 
     /// The leader of a partition, or `None` if the partition is unknown. Its endpoint is added to the response.
-    ///
-    /// A topic that was renamed with the same id has no hints either, so that its consumers refresh their metadata.
     pub(crate) fn leader(&mut self, topic: TopicId, partition: i32) -> Option<Leader> {
         let topic = self.image.stored_id(topic);
-        if self.image.is_renamed_with_same_id(topic) {
-            return None;
-        }
         let registration = self.image.topics.partition(topic, PartitionId(partition))?;
         let id = registration.leader.unwrap_or(BrokerId::NONE);
         self.add_endpoint(id);

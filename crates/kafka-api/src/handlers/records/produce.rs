@@ -21,7 +21,6 @@ mod transactional;
 mod validated;
 
 use std::collections::HashSet;
-use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ use klamm_broker::partition::{
     Acks, AppendFailure, AppendOptions, AppendOrigin, Appended, FirstSequence, PartitionHandle, PendingAppend,
 };
 use klamm_broker_coordinators::TransactionApi;
-use klamm_metadata::{MetadataImage, TopicImage};
+use klamm_metadata::TopicImage;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::messages::produce_response::BatchIndexAndErrorMessage;
 use klamm_protocol::messages::{ProduceRequest, ProduceResponse};
@@ -85,10 +84,6 @@ impl Handler for ProduceHandler {
         if !request.mirrors.is_empty() {
             return mirrored::handle(plane, context, request);
         }
-        if context.version >= BY_ID_SINCE && may_mean_old_name(&plane.image(), &context, &request) {
-            // No later request is read, since its batches would overtake these.
-            return PendingResponse::staged(pending(), ready(Response::CloseConnection));
-        }
         let transactions = Arc::clone(&self.transactions);
         let batches =
             request.topic_data.iter().flat_map(|topic| &topic.partition_data).filter_map(records_of);
@@ -117,14 +112,6 @@ impl Handler for ProduceHandler {
         job.context.memory.release();
         PendingResponse::later(async move { job.answer(acks, written).await })
     }
-}
-
-/// Whether the request has the id of a topic that was renamed with the same id while the connection was open. A closed
-/// connection makes the client refresh its metadata.
-fn may_mean_old_name(image: &MetadataImage, context: &RequestContext, request: &ProduceRequest) -> bool {
-    let ids = request.topic_data.iter().map(|topic| TopicId::from(topic.topic_id));
-    let renamed = ids.filter(|id| image.is_renamed_with_same_id(*id));
-    renamed.filter_map(|id| image.undeletion(id)).any(|undeletion| context.was_connected_at(undeletion.at))
 }
 
 /// Keeps a connection from reading its next request, until it is dropped.

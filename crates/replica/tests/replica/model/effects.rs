@@ -208,7 +208,6 @@ impl Cluster {
                         epoch_starts: log.epoch_starts(from, end),
                         high_watermark: bounds.high_watermark,
                         log_start_offset: bounds.log_start_offset,
-                        leader_end_offset: Some(bounds.log_end_offset),
                     };
                     answer = Some((FetchResponse::Records(fetched), records));
                 }

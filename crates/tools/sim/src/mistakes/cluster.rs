@@ -323,7 +323,7 @@ impl Cluster {
 
     fn compare_clocks(&mut self, controller: usize, site: &Site) {
         for broker in self.brokers.iter().filter(|broker| broker.is_running()) {
-            self.clocks.on_heartbeat(broker.id, site.now, Some(broker.wall(site)));
+            self.clocks.on_heartbeat(broker.id, site.now, broker.wall(site));
         }
         let controller = &self.brokers[controller];
         let verdict =

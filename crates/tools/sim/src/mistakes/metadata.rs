@@ -47,7 +47,7 @@ impl Metadata {
     /// What `klamm quorum recover --from` makes of a backup.
     pub(super) fn recovered(backup: &MetadataImage, chance: &mut Chance) -> Self {
         let control = RestoreControl::new(backup, backup.provenance.last_offset.next());
-        Self::continuing(backup, control.recover(chance.source()).expect("all brokers are new enough"))
+        Self::continuing(backup, control.recover(chance.source()))
     }
 
     /// What `klamm restore` makes of a backup.
@@ -90,7 +90,7 @@ impl Metadata {
 
     pub(super) fn start_timeline(&mut self, chance: &mut Chance) {
         let started = RestoreControl::new(&self.image, self.offset().next()).start_timeline(chance.source());
-        self.commit(started.expect("the cluster has the newest level"));
+        self.commit(started);
     }
 
     /// Registers a broker that has started, and stores the defaults of its file.

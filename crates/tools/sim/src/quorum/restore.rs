@@ -14,7 +14,7 @@ impl Quorum {
     pub(super) fn start_timeline(&mut self) {
         let started =
             RestoreControl::new(&self.latest(), self.next_offset()).start_timeline(&mut self.randomness);
-        self.append(started.expect("the cluster has the newest level"));
+        self.append(started);
     }
 
     /// Whether the committed metadata has everything in `image`.
@@ -28,7 +28,7 @@ impl Quorum {
         self.images.truncate(entries);
         if is_replaced {
             let image = RestoreControl::new(&self.latest(), self.next_offset()).recover(&mut self.randomness);
-            let record = MetadataRecord::ImageRestored(Box::new(image.expect("all brokers are new enough")));
+            let record = MetadataRecord::ImageRestored(Box::new(image));
             self.append(ControlResult::atomic(vec![record], ()));
         }
         self.committed = self.images.len();

@@ -69,13 +69,6 @@ fn suspended_offsets_go_with_their_topic_or_their_group() {
 }
 
 #[test]
-fn nothing_is_suspended_until_the_features_are_raised() {
-    let mut test = group_at_100();
-    test.change_trash(|step| step.level(1).delete(id(1)));
-    assert!(test.shard.group(GROUP).is_none());
-}
-
-#[test]
 fn an_offset_without_a_topic_id_follows_its_topic() {
     let mut test = TestShard::new(GroupConfig::default());
     test.commit_by_name(None, "u", (0, 7));

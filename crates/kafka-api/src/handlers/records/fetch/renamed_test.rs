@@ -1,21 +1,10 @@
 //! Consumers of a topic that an undelete has brought back or renamed.
 
-use klamm_metadata::{ClusterStateKey, Undeletion};
+use klamm_metadata::Undeletion;
 use klamm_types::LeaderEpoch;
 
 use super::*;
 use crate::fixtures::broker::wall;
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_0_5_has_renamed_names_no_leader() {
-    let test = TestBroker::new().await;
-    test.learn(&[ClusterStateKey::Renamed.record(topic_id(1), Some("true".to_owned()))]).await;
-    let response = ask(&test, LATEST, request(vec![wanted(2, 0)])).await;
-    let answer = &answers(&response)[0];
-    assert_eq!(code(answer), ErrorCode::NotLeaderOrFollower);
-    assert_eq!(answer.current_leader, LeaderIdAndEpoch::default());
-    assert_eq!(response.node_endpoints, []);
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renamed_topic_is_read_only_by_its_new_id() {

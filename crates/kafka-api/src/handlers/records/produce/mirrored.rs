@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::partition::{AppendFailure, MirrorAppend, MirrorError, PendingMirrorAppend, SourceReport};
+use klamm_broker::partition::{AppendFailure, MirrorAppend, MirrorError, PendingMirrorAppend};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::produce_request::{MirrorPartitionData, PartitionProduceData};
 use klamm_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -69,13 +69,13 @@ fn append_all(plane: &DataPlane, request: ProduceRequest) -> Vec<TopicAppends> {
         // The entry is removed, so that a partition that is named twice is rejected the second time.
         let (source, field) = fields.remove(&(id, data.index)).ok_or(ErrorCode::InvalidRequest)?;
         let partition = plane.partition(&*DataPlane::topic(&image, &TopicKey::Id(id))?, data.index)?;
-        let MirrorPartitionData { expected_end, source_start, source_end, failure, .. } = field;
+        let MirrorPartitionData { expected_end, source_start, source_end, .. } = field;
         Ok(partition.append_mirrored(MirrorAppend {
             source,
             expected_end: known(expected_end),
             source_start: known(source_start),
             records: records_of(&data).cloned().unwrap_or_default(),
-            report: SourceReport { end: known(source_end), failure },
+            source_end: known(source_end),
             timeout,
         }))
     };

@@ -195,13 +195,12 @@ async fn one_side_writes_at_a_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_reports_what_copiers_say_about_the_source() {
     let test = mirror().await;
-    let field = MirrorPartitionData { source_end: 9, failure: Some("why".to_owned()), ..continuing(0, 0) };
+    let field = MirrorPartitionData { source_end: 9, ..continuing(0, 0) };
     copy(&test, field.clone(), plain(0)).await;
     copy_from(&test, "another/topic", MirrorPartitionData { source_end: 99, ..field }, Bytes::new()).await;
     let lags = mirrors::lags(&test.plane);
     assert_eq!(lags.len(), 2, "the third partition has another leader");
     assert!(lags[0].value.as_ref().unwrap().starts_with("partition=0 end=2 source_end=9 "), "{lags:?}");
-    assert_eq!(lags[0].documentation.as_deref(), Some("why"));
     test.set(MIRROR_STATE, "stopped").await;
     assert_eq!((mirrors::lags(&test.plane).len(), mirrors::topics(&test.plane).len()), (0, 1));
 }

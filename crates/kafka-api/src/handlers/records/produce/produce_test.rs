@@ -324,24 +324,6 @@ async fn a_renamed_topic_takes_no_records_by_its_old_id() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_0_5_has_renamed_closes_only_older_connections() {
-    let test = TestBroker::new().await;
-    undelete(&test).await;
-    test.learn(&[ClusterStateKey::Renamed.record(topic_id(1), Some("true".to_owned()))]).await;
-    let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
-    for (connected_at, is_closed) in [(Timestamp(0), true), (wall(), false)] {
-        let mut by_id = request(-1, vec![data(0, batch(&["a"]))]);
-        by_id.topic_data[0].topic_id = topic_id(1).into();
-        let context = RequestContext { connected_at, ..context::<ProduceRequest>(BY_ID_SINCE) };
-        assert_eq!(
-            matches!(outcome(handler.handle(context, by_id)).await, Response::CloseConnection),
-            is_closed
-        );
-    }
-    assert_eq!(test.partition(0).log().log_end_offset(), Offset(1));
-}
-
 /// Aborts the transaction of [`sequenced`].
 async fn abort(partition: &PartitionHandle) {
     let abort = EndTxnMarker { result: TransactionResult::Abort, coordinator_epoch: CoordinatorEpoch(0) };
