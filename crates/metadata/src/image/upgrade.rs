@@ -127,8 +127,10 @@ mod tests {
     #[test]
     fn only_a_finalized_0_6_is_joined_while_it_runs() {
         use MissingUpgradeStep::{NotFinalized, OlderRelease};
-        let (finalized, unfinalized) = (&MIGRATED_LEVELS[..], &MIGRATED_LEVELS[..1]);
-        let (v6, v7) = (Some("0.6.0"), Some("0.7.0"));
+        let finalized = &MIGRATED_LEVELS[..];
+        let unfinalized = &MIGRATED_LEVELS[..1];
+        let v6 = Some("0.6.0");
+        let v7 = Some("0.7.0");
         for (levels, brokers, controller, expected) in [
             (finalized, [v6, v6], v6, Ok(())),
             (finalized, [None, v6], v6, Ok(())),
