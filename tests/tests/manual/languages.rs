@@ -17,6 +17,7 @@ pub(crate) fn install(program: &str, page: &Page, home: &Path) -> Result<(), Too
         ("python", _) => PythonEnvironment::schema_registry()?.command(),
         ("java", _) => java("interop", "tests/interop/java/pom.xml", home)?,
         ("node", _) => node("kafkajs", home)?,
+        ("protoc", _) => Command::new(tools::protoc()?),
         _ => return Ok(()),
     };
     write_launcher(&command, &home.join("bin").join(program));

@@ -69,14 +69,17 @@ const NOT_RUN: &[&str] = &[
 /// The programs that may run outside the worked path. A block with another one fails the test until it is listed here
 /// or above, so that no new command runs on a developer's machine unseen.
 const PROGRAMS: &[&str] =
-    &["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh", "python", "java", "node"];
+    &["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh", "python", "java", "node", "protoc"];
 
 /// A command that starts like this gets Ctrl-C when it has printed as many lines as the page shows.
 pub(crate) const UNTIL_CTRL_C: &[&str] =
     &["python worker.py", "java -cp 'lib/*' Worker.java", "node consumer.mjs"];
 
 /// A command that starts like this must end with exit code 1.
-pub(crate) const REFUSED: &[&str] = &["klamm schema check shipments-value"];
+pub(crate) const REFUSED: &[&str] = &[
+    "klamm schema check shipments-value",
+    r#"python measure.py reading-1.json '{"sensor": "a", "celsius": "warm"}'"#,
+];
 
 /// A command that starts like this may print the shown lines in any order.
 pub(crate) const ANY_ORDER: &[&str] = &[];
