@@ -268,7 +268,7 @@ fn durable(shard: &GroupShard) -> BTreeMap<GroupId, String> {
     groups.chain([("open transactions".into(), format!("{:?}", shard.transactions))]).collect()
 }
 
-fn image_with_topic(name: &str, id: TopicId) -> MetadataImage {
+pub(super) fn image_with_topic(name: &str, id: TopicId) -> MetadataImage {
     let mut delta = MetadataDelta::new(MetadataImage::empty());
     delta.replay(&MetadataRecord::TopicCreated { id, name: TopicName::new(name).unwrap() }).unwrap();
     delta.apply(MetadataProvenance { last_offset: Offset(0), last_epoch: 1 })

@@ -20,7 +20,7 @@ use klamm_protocol::messages::{
 use klamm_types::{ProducerId, TopicId, TopicName};
 
 use crate::TopicChanges;
-use crate::group::test_shard::{TestShard, caller};
+use crate::group::test_shard::{TestShard, caller, image_with_topic};
 use crate::group::{GroupConfig, GroupRequest, GroupResponse};
 
 mod deletion;
@@ -95,6 +95,13 @@ impl TestShard {
         self.send_commit(9, commit_request(name, partitions))
     }
 
+    /// Commits for a topic that this broker does not know yet.
+    fn commit_for_other_topic(&mut self, name: &str, partitions: &[(i32, i64)]) {
+        let mut request = commit_request(name, partitions);
+        request.topics[0].topic_id = id(7).into();
+        self.send_commit(9, request);
+    }
+
     fn send_commit(&mut self, version: i16, request: OffsetCommitRequest) -> Vec<ErrorCode> {
         let GroupResponse::CommitOffsets(response) =
             self.call(GroupRequest::CommitOffsets(caller(version), request))
@@ -137,6 +144,7 @@ impl TestShard {
 fn large_group() -> (TestShard, String) {
     let mut test = TestShard::new(GroupConfig::default());
     let name = "t".repeat(TopicName::LEN_MAX);
+    test.image = Arc::new(image_with_topic(&name, id(1)));
     let partitions: Vec<(i32, i64)> = (0..LARGE).map(|partition| (partition, 1)).collect();
     test.commit(&name, &partitions);
     (test, name)
@@ -167,15 +175,16 @@ fn a_client_without_membership_commits_and_fetches() {
     };
     for (name, topic_id, expected) in [
         ("t", id(1), [offset.clone(), nothing(1)]),
-        ("t", TopicId::ZERO, [offset, nothing(1)]),
+        ("t", TopicId::ZERO, [offset.clone(), nothing(1)]),
+        ("former-name", id(1), [offset, nothing(1)]),
         ("t", id(2), [nothing(0), nothing(1)]),
-        ("u", id(1), [nothing(0), nothing(1)]),
-        ("no topic", id(1), [nothing(0), nothing(1)]),
+        ("u", TopicId::ZERO, [nothing(0), nothing(1)]),
+        ("no topic", TopicId::ZERO, [nothing(0), nothing(1)]),
     ] {
         let response = test.shard.fetch_offsets(&test.image, &fetch_request(Some(&[(name, topic_id)])), true);
         assert_eq!((response.error_code, &response.topics[0].partitions), (0, &expected.to_vec()));
     }
-    test.commit("s", &[(2, 7), (1, 8)]);
+    test.commit_for_other_topic("s", &[(2, 7), (1, 8)]);
     let expected = [("s".to_owned(), 1, 8), ("s".to_owned(), 2, 7), ("t".to_owned(), 0, 5)];
     assert_eq!(test.all_offsets(), expected);
 

@@ -309,6 +309,7 @@ fn invalid_operations_write_nothing() {
 #[test]
 fn a_deleted_topic_does_not_stop_pruning() {
     let mut notified = TestShard::new();
+    notified.image = Arc::new(MetadataImage::empty());
     let changes =
         TopicChanges { deleted: [(TopicName::new("t").unwrap(), TOPIC)].into(), ..TopicChanges::default() };
     notified.step(|shard, context, effects| shard.on_topics_changed(context, &changes, effects));

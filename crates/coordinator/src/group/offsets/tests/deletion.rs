@@ -65,7 +65,7 @@ fn offsets_are_deleted_by_partition() {
 fn offsets_of_a_deleted_topic_go_with_it() {
     let mut test = TestShard::new(GroupConfig::default());
     test.commit("t", &[(0, 1)]);
-    test.commit("u", &[(0, 1)]);
+    test.commit_for_other_topic("u", &[(0, 1)]);
     test.commit_in_transaction(PRODUCER, "t", &[(1, 1)]);
     // An earlier topic with the same name has another id.
     test.delete_topics(&[("t", id(2))]);
