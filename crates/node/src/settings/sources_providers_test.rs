@@ -27,7 +27,7 @@ fn load(more: &[&str]) -> Result<LoadedSettings, String> {
     symlink("../inner/word", root.path().join("in/link")).unwrap();
     let lines = PROVIDERS.lines().chain(more.iter().copied());
     let overrides = lines.map(|line| line.replace("ROOT", root.path().to_str().unwrap())).collect();
-    let variables = [("APP_WORD", SECRET), ("APP_COUNT", "3"), ("APP_TIME", "7d"), ("NO_APP_WORD", SECRET)];
+    let variables = [("APP_WORD", SECRET), ("APP_COUNT", "3"), ("APP_SIZE", "1GB"), ("NO_APP_WORD", SECRET)];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     Sources { variables, overrides, ..Sources::default() }.load().map_err(|errors| errors[0].to_string())
 }
@@ -92,11 +92,11 @@ fn an_error_has_no_part_of_what_was_filled_in() {
         "num.partitions=${env:APP_WORD}",
         "sasl.login.class=${env:APP_WORD}",
         "listener.name.a.ssl.client.auth=${env:APP_WORD}",
-        "log.retention.ms=${env:APP_TIME}",
+        "log.retention.bytes=${env:APP_SIZE}",
     ] {
         let error = load(&[setting]).unwrap_err();
         assert!(error.contains("cannot have the value of its reference: it must be"), "{error}");
-        assert!([SECRET, "7d", "604800000"].iter().all(|part| !error.contains(part)), "{error}");
+        assert!([SECRET, "1GB", "1073741824"].iter().all(|part| !error.contains(part)), "{error}");
     }
     let node =
         ["node.id=1", "process.roles=broker", "controller.listener.names=C", "listeners=${env:APP_WORD}"];

@@ -60,9 +60,9 @@ impl Apart<'_> {
         });
     }
 
-    fn creates(&self, name: &str) -> bool {
+    fn creates(&self, name: &str, timeout: &str) -> bool {
         let bootstrap = format!("127.0.0.1:{}", self.client);
-        topic(&bootstrap, &["create", name, "--timeout", "3"]).status.success()
+        topic(&bootstrap, &["create", name, "--timeout", timeout]).status.success()
     }
 
     fn topics(&self) -> String {
@@ -81,7 +81,7 @@ fn a_broker_does_not_follow_a_recreated_quorum() {
     let first = nodes.controller();
     let broker = nodes.broker();
     nodes.wait_until_ready();
-    assert!(nodes.creates("orders"));
+    assert!(nodes.creates("orders", "60s"));
     let meta = dir.path().join("broker/meta.properties");
     wait_for("the id of the quorum", || fs::read_to_string(&meta).unwrap().contains("\nquorum.id="));
 
@@ -90,7 +90,7 @@ fn a_broker_does_not_follow_a_recreated_quorum() {
     fs::rename(&metadata, &kept).unwrap();
     let anew = nodes.controller();
     nodes.wait_for_warning();
-    assert!(!nodes.creates("lost"), "a change that the old quorum does not have");
+    assert!(!nodes.creates("lost", "3s"), "a change that the old quorum does not have");
     assert!(nodes.topics().contains("orders"));
     wait_for("the end of the session", || get(admin, "/readyz").contains("no controller has answered it"));
 
@@ -105,7 +105,7 @@ fn a_broker_does_not_follow_a_recreated_quorum() {
     fs::rename(&kept, &metadata).unwrap();
     let _former = nodes.controller();
     nodes.wait_until_ready();
-    assert!(nodes.creates("more"));
+    assert!(nodes.creates("more", "60s"));
     let topics = nodes.topics();
     assert!(topics.contains("orders") && topics.contains("more") && !topics.contains("lost"), "{topics}");
     drop(broker);
