@@ -19,22 +19,26 @@ pub(crate) fn after_step(
     image: &MetadataImage,
     config: &ControlConfig,
 ) -> BTreeMap<String, Option<String>> {
+    let is_provisional = is_provisional(image);
+    let stored = image.stored_defaults().filter(|_| !is_provisional);
+    // The controller's line decides a new cluster's minimum. Later it only keeps the built-in one from replacing it.
+    let of_controller = minimum_of_controller(config);
+    let inherited = stored.map_or(of_controller, |stored| stored.only_those_of(of_controller));
     let files: Option<Vec<_>> =
-        image.cluster.brokers().map(|broker| file_of(image, broker.id, config)).collect();
+        image.cluster.brokers().map(|broker| file_of(image, broker.id, inherited)).collect();
     let Some(files) = files.filter(|files| !files.is_empty()) else {
         return BTreeMap::new();
     };
-    let is_provisional = is_provisional(image);
-    let (stored, declined) = match image.stored_defaults().filter(|_| !is_provisional) {
+    let (stored, declined) = match stored {
         Some(stored) => {
-            let earlier = image.cluster.brokers().filter_map(|broker| file_of(before, broker.id, config));
+            let earlier = image.cluster.brokers().filter_map(|broker| file_of(before, broker.id, inherited));
             adopt(image, stored, &earlier.collect::<Vec<_>>(), &files)
         }
         None => {
             let values: Vec<_> = files.iter().map(|file| file.values).collect();
             let first =
                 if is_provisional { DeletionDefaults::commonest(&values) } else { migrated(image, config) };
-            (first.longest(minimum_of_controller(config)), DeletionDefaults::default())
+            (first.longest(of_controller), DeletionDefaults::default())
         }
     };
     let values = [
@@ -45,11 +49,11 @@ pub(crate) fn after_step(
     values.map(|(key, value)| (key.text().to_owned(), value)).into()
 }
 
-/// The file of a broker, with the settings that count as its lines.
-fn file_of(image: &MetadataImage, broker: BrokerId, config: &ControlConfig) -> Option<BrokerFile> {
+/// The file of a broker, with the settings that count as its lines. The `inherited` minimum does if it has none.
+fn file_of(image: &MetadataImage, broker: BrokerId, inherited: DeletionDefaults) -> Option<BrokerFile> {
     let mut file = image.reported_file(broker)?;
     if file.values.min_isr() == Some(MinIsr::Unset) {
-        file = file.with(minimum_of_controller(config));
+        file = file.with(inherited);
     }
     Some(file.with(image.dynamic_defaults(&ConfigResource::Broker(broker))))
 }

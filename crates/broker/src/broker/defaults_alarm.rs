@@ -231,6 +231,20 @@ mod tests {
     }
 
     #[test]
+    fn the_command_keeps_the_higher_of_two_minimums() {
+        let own = "min.insync.replicas=2";
+        let mut delta = cluster(true, own, REMOVED, "");
+        let other = BrokerRegistration {
+            id: BrokerId(2),
+            ..BrokerRegistration::clone(delta.image().cluster.broker(BROKER).unwrap())
+        };
+        delta.replay(&MetadataRecord::BrokerRegistered(other)).unwrap();
+        let alarm = differing_defaults(delta.image(), BROKER, file(own)).remove(0);
+        assert!(alarm.message.contains("give all brokers' files the same value"), "{alarm:?}");
+        assert_eq!(alarm.fields.command.unwrap(), format!("klamm config set brokers {own}"));
+    }
+
+    #[test]
     fn a_dynamic_setting_that_extends_retention_is_one_warning() {
         for (key, value) in [("log.retention.ms", "-1"), ("log.cleanup.policy", "compact")] {
             let mut delta = cluster(true, "", REMOVED, "");

@@ -206,6 +206,27 @@ fn finalizing_the_upgrade_raises_only_a_minimum_that_no_one_has_set() {
     }
 }
 
+/// The active controller may get the line before any broker, or after all of them.
+#[test]
+fn a_minimum_that_is_added_to_every_file_applies() {
+    for minimum in [1, 3] {
+        for brokers_before_controller in 0..=2 {
+            let mut files = Files::without_topic(MIN_INSYNC_REPLICAS, &[]);
+            files.finalize(&[OMITTED, OMITTED]);
+            files.create_topic();
+            let line = minimum.to_string();
+            files.start_all(&[line.as_str(); 2][..brokers_before_controller]);
+            files.cluster.config.min_insync_replicas = Some(minimum);
+            files.reconcile();
+            if brokers_before_controller < 2 {
+                assert_eq!(files.cluster.image.stored_min_isr(), Some(MinIsr::Unset));
+            }
+            files.start_all(&[line.as_str(); 2]);
+            assert_eq!(files.cluster.image.stored_min_isr(), Some(MinIsr::Set(minimum.into())));
+        }
+    }
+}
+
 #[test]
 fn a_restored_cluster_gets_the_default_minimum_if_no_file_sets_one() {
     let mut files = Files::new(MIN_INSYNC_REPLICAS, &[OMITTED, OMITTED]).restored();
