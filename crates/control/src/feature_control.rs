@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    Goal, METADATA_VERSION, MIGRATED_LEVELS, MetadataImage, MetadataRecord, is_irreversible, shown_level,
+    ConfigResource, Goal, KLAMM_VERSION, METADATA_VERSION, MIGRATED_LEVELS, MetadataImage, MetadataRecord,
+    is_irreversible, shown_level,
 };
 use klamm_types::{BrokerId, ErrorCode, QuorumId};
 
-use crate::{ControlConfig, ControlResult, HasErrorCode};
+use crate::decision::draft::Draft;
+use crate::partitions::settings::MIN_INSYNC_REPLICAS;
+use crate::{ControlConfig, ControlResult, HasErrorCode, configuration_control};
 
 /// A requested level of one feature.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,6 +66,9 @@ pub enum FeatureError {
         /// The requested level.
         level: u16,
     },
+    /// `FEATURE_UPDATE_FAILED`: the new default of `min.insync.replicas` needs every broker's report on its file.
+    #[error("the upgrade cannot be finalized while broker {broker} is down; start it, or remove it")]
+    BrokerDown { broker: BrokerId },
     /// `FEATURE_UPDATE_FAILED`: the stored data may depend on the higher level.
     #[error("{name} cannot go back from {} to {}", shown_level(.name, *.current), shown_level(.name, *.level))]
     Irreversible {
@@ -78,7 +84,7 @@ impl HasErrorCode for FeatureError {
     fn error_code(&self) -> ErrorCode {
         match self {
             Self::NamedTwice { .. } => ErrorCode::InvalidRequest,
-            Self::Irreversible { .. } => ErrorCode::FeatureUpdateFailed,
+            Self::BrokerDown { .. } | Self::Irreversible { .. } => ErrorCode::FeatureUpdateFailed,
             Self::WrongDirection { .. }
             | Self::UnsupportedByController { .. }
             | Self::UnsupportedByBroker { .. } => ErrorCode::InvalidUpdateVersion,
@@ -126,7 +132,7 @@ impl<'a> FeatureControl<'a> {
         updates: &[FeatureUpdate],
     ) -> Result<ControlResult<Vec<String>>, FeatureError> {
         let mut names = BTreeSet::new();
-        let mut records = Vec::new();
+        let mut draft = Draft::new(self.image);
         let mut changed = Vec::new();
         for update in updates {
             if !names.insert(&update.name) {
@@ -135,11 +141,29 @@ impl<'a> FeatureControl<'a> {
             self.validate(update)?;
             if update.level != self.image.features.level(&update.name) {
                 changed.push(update.name.clone());
-                records
+                draft
                     .push(MetadataRecord::FeatureLevelSet { name: update.name.clone(), level: update.level });
             }
         }
-        Ok(ControlResult::atomic(records, changed))
+        if changed.iter().any(|name| name == KLAMM_VERSION) && !self.image.features.is_finalized_for_0_7() {
+            self.prepare_default_minimum(&mut draft)?;
+        }
+        Ok(ControlResult::atomic(draft.records, changed))
+    }
+
+    /// Registries have stored a minimum of 1 for their topic in a small cluster, which would hide the new default.
+    fn prepare_default_minimum(&self, draft: &mut Draft) -> Result<(), FeatureError> {
+        if let Some(down) = self.image.cluster.brokers().find(|broker| broker.fenced) {
+            return Err(FeatureError::BrokerDown { broker: down.id });
+        }
+        for topic in self.image.schema_topics() {
+            let resource = ConfigResource::Topic(topic.name.clone());
+            if self.image.configs.value(&resource, MIN_INSYNC_REPLICAS) == Some("1") {
+                let removed = [(MIN_INSYNC_REPLICAS.to_owned(), None)].into();
+                configuration_control::apply(draft, &resource, removed, self.config);
+            }
+        }
+        Ok(())
     }
 
     fn validate(&self, update: &FeatureUpdate) -> Result<(), FeatureError> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use klamm_broker::controller::client::{ControllerApi, ControllerClient};
 use klamm_broker::metadata::MetadataCache;
-use klamm_metadata::{ConfigResource, MetadataImage, MinIsr, SAFE_REPLICATION_FACTOR, TopicImage};
+use klamm_metadata::{ConfigResource, MetadataImage, SAFE_REPLICATION_FACTOR, TopicImage};
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::{
     AlterConfigs, AlterReassignments, AlterResource, ConfigOperation, PartitionReference, Reassignment,
@@ -50,10 +50,7 @@ pub(crate) async fn keep_replicated(
     }
 }
 
-/// The same for the topics of schema registries, without which no record that has a schema can be decoded.
-///
-/// Their minimum is raised only along with their replicas, so that an operator can lower it later. They are small, so
-/// writes soon go on.
+/// Adds replicas to the topics of schema registries, without which no record that has a schema can be decoded.
 pub(crate) async fn keep_schemas_replicated(
     node: BrokerId,
     controller: ControllerClient,
@@ -66,10 +63,7 @@ pub(crate) async fn keep_schemas_replicated(
         let topics: Vec<_> = image.schema_topics().filter(|topic| is_led_by(topic, node)).collect();
         for topic in topics {
             let grown = grown_partitions(topic, &image, factor);
-            let Some(replicas) = grown.iter().map(|(_, replicas)| replicas.len()).min() else { continue };
-            let minimum = MinIsr::Unset.for_factor(replicas);
-            let is_lower = own_minimum(topic, &image).is_some_and(|own| own < minimum);
-            if !is_lower || set_minimum(&controller, topic, minimum).await {
+            if !grown.is_empty() {
                 add_replicas(&controller, topic, grown).await;
             }
         }
@@ -107,7 +101,8 @@ async fn add_replicas(
 /// The `min.insync.replicas` that the topic should have, if it has a lower one and all its replicas are in
 /// sync. Raised earlier, it would stop all writes until the new replicas have caught up.
 fn raised_minimum(topic: &TopicImage, image: &MetadataImage, wanted: Option<i32>) -> Option<usize> {
-    let current = own_minimum(topic, image)?;
+    let current = image.configs.value(&ConfigResource::Topic(topic.name.clone()), MIN_INSYNC_REPLICAS)?;
+    let current: usize = current.trim().parse().ok()?;
     let mut minimum = usize::try_from(wanted?).ok()?;
     for (_, partition) in topic.partitions() {
         if partition.isr.len() < partition.replicas.len() {
@@ -118,13 +113,8 @@ fn raised_minimum(topic: &TopicImage, image: &MetadataImage, wanted: Option<i32>
     (minimum > current).then_some(minimum)
 }
 
-fn own_minimum(topic: &TopicImage, image: &MetadataImage) -> Option<usize> {
-    image.configs.value(&ConfigResource::Topic(topic.name.clone()), MIN_INSYNC_REPLICAS)?.trim().parse().ok()
-}
-
-/// Returns whether the controller has answered.
-async fn set_minimum(controller: &ControllerClient, topic: &TopicImage, minimum: usize) -> bool {
-    tracing::info!(topic = %topic.name, minimum, "raising min.insync.replicas, as the cluster has grown");
+async fn set_minimum(controller: &ControllerClient, topic: &TopicImage, minimum: usize) {
+    tracing::info!(topic = %topic.name, minimum, "raising min.insync.replicas to the configured value");
     let operation = ConfigOperation {
         kind: config_operation::Kind::Set.into(),
         key: MIN_INSYNC_REPLICAS.to_owned(),
@@ -137,11 +127,9 @@ async fn set_minimum(controller: &ControllerClient, topic: &TopicImage, minimum:
         replace_all: false,
     };
     let change = AlterConfigs { resources: vec![resource], validate_only: false };
-    let result = controller.submit(Change::AlterConfigs(change), CHANGE_TIMEOUT).await;
-    if let Err(error) = &result {
+    if let Err(error) = controller.submit(Change::AlterConfigs(change), CHANGE_TIMEOUT).await {
         tracing::warn!(topic = %topic.name, %error, "cannot raise min.insync.replicas");
     }
-    result.is_ok()
 }
 
 /// The partitions with too few replicas, each with its current replicas and the new ones. New replicas are

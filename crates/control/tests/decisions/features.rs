@@ -112,3 +112,22 @@ fn a_new_cluster_is_finalized_and_stays_so() {
         assert!(matches!(result, Err(FeatureError::Irreversible { .. })), "{name}");
     }
 }
+
+#[test]
+fn finalizing_needs_all_brokers_and_drops_the_minimum_of_one_for_schemas() {
+    let mut cluster = Cluster::new(3);
+    for topic in ["_schemas", "orders"] {
+        cluster.topic(topic, 1, &[&[1, 2, 3]]);
+    }
+    let finalize = |cluster: &Cluster| {
+        let updates = [update(KLAMM_VERSION, 1, FeatureUpdateKind::Upgrade)];
+        FeatureControl::new(&cluster.image, &cluster.config).update_features(&updates)
+    };
+    cluster.fence(3);
+    assert_eq!(finalize(&cluster).err(), Some(FeatureError::BrokerDown { broker: b(3) }));
+    cluster.restart(3, RecoveryVerdict::Clean);
+    cluster.commit(finalize(&cluster).unwrap());
+    let minimum =
+        |topic| cluster.image.configs.value(&ConfigResource::Topic(name(topic)), MIN_INSYNC_REPLICAS);
+    assert_eq!(["_schemas", "orders"].map(minimum), [None, Some("1")]);
+}

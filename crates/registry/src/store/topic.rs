@@ -17,18 +17,21 @@ pub(super) async fn create(partition: &Partition) -> Result<(), StoreError> {
     let admin = Admin::new(partition.cluster(None));
     // Count the brokers that are down too, or the topic would have too few replicas after they return.
     let replicas = admin.describe_cluster().await?.brokers.len().clamp(1, REPLICAS_MAX);
-    let configs = [
+    let mut configs = vec![
         ("cleanup.policy", "compact".to_owned()),
         ("max.message.bytes", BATCH_BYTES_MAX.to_string()),
-        ("min.insync.replicas", replicas.div_ceil(2).to_string()),
         ("unclean.leader.election.enable", "false".to_owned()),
     ];
+    // With fewer replicas, the cluster's default applies, and so follows the topic's growth.
+    if replicas == REPLICAS_MAX {
+        configs.push(("min.insync.replicas", "2".to_owned()));
+    }
     let topic = NewTopic {
         name: partition.topic().to_owned(),
         partitions: Some(1),
         replication_factor: i16::try_from(replicas).ok(),
         assignment: Vec::new(),
-        configs: configs.map(|(name, value)| (name.to_owned(), value)).into(),
+        configs: configs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
     };
     for (topic, result) in admin.create_topics(&[topic], false).await? {
         match result {

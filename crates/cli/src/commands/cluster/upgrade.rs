@@ -70,7 +70,6 @@ pub(super) fn run(args: &UpgradeArgs, stdout: &mut impl Write) -> Result<Exit, F
         say("only feature levels that all nodes support can be raised");
     }
     if upgrades.iter().any(|upgrade| upgrade.feature == "klamm.version" && upgrade.from == 0) {
-        require_all_brokers(args)?;
         say(MIN_ISR_NOTICE);
     }
     let levels: Vec<_> = upgrades.iter().map(|upgrade| (upgrade.feature.clone(), upgrade.to)).collect();
@@ -94,17 +93,6 @@ pub(super) fn run(args: &UpgradeArgs, stdout: &mut impl Write) -> Result<Exit, F
     };
     rows::print(stdout, args.format.format(), upgrades, (["FEATURE", "FROM", "TO", "STATE"], cells))?;
     Ok(Exit::Done)
-}
-
-/// The new minimum applies only once each broker has reported whether its file sets another.
-fn require_all_brokers(args: &UpgradeArgs) -> Result<(), Failure> {
-    let cluster =
-        block_on(async { Ok::<_, Failure>(args.connect.admin().await?.describe_cluster().await?) })?;
-    let Some(down) = cluster.brokers.iter().find(|broker| broker.is_fenced) else { return Ok(()) };
-    Err(Failure::Impossible {
-        message: format!("the upgrade cannot be finalized while broker {} is down", down.id),
-        hint: "start it, or remove it with `klamm node remove`",
-    })
 }
 
 /// Names the nodes that are not known to run the newest release. The controller decides which levels they allow.
