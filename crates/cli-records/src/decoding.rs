@@ -22,6 +22,8 @@ pub(crate) struct Decoded {
 pub(crate) struct DecodedRecord {
     pub(crate) key: Option<Decoded>,
     pub(crate) value: Option<Decoded>,
+    /// The ids that key and value seem to have, if no registry has told their schemas.
+    pub(crate) unknown_ids: Vec<(RecordPart, u32)>,
 }
 
 #[derive(Debug)]
@@ -47,7 +49,13 @@ impl RecordDecoder {
         Self { cluster, registry, decoders: Decoders::new(dates), warnings: WarningLimit::default() }
     }
 
-    pub(crate) async fn decode(&mut self, record: &ConsumedRecord, part: RecordPart) -> Option<Decoded> {
+    /// If the schema is not to be had, its id is added to `unknown_ids`.
+    pub(crate) async fn decode(
+        &mut self,
+        record: &ConsumedRecord,
+        part: RecordPart,
+        unknown_ids: &mut Vec<(RecordPart, u32)>,
+    ) -> Option<Decoded> {
         if !Decoders::looks_framed(record, part) {
             return None;
         }
@@ -60,8 +68,14 @@ impl RecordDecoder {
             }
             self.registry = found.ok().flatten().map_or(Registry::Absent, Registry::Found);
         }
-        let Registry::Found(registry) = &self.registry else { return None };
+        let Registry::Found(registry) = &self.registry else {
+            unknown_ids.extend(probable_id(record, part));
+            return None;
+        };
         let decoding = self.decoders.decode(registry, record, part).await?;
+        if decoding.format.is_none() {
+            unknown_ids.extend(probable_id(record, part));
+        }
         match decoding.json {
             // JSON has line ends only between its tokens.
             Ok(json) => {
@@ -96,6 +110,15 @@ impl RecordDecoder {
         if self.warnings.admits(reason) {
             say(&format!("some records seem to have a schema, and are not decoded: {reason}"));
         }
+    }
+}
+
+/// The numeric schema id of a key or value. Registries count from 1.
+fn probable_id(record: &ConsumedRecord, part: RecordPart) -> Option<(RecordPart, u32)> {
+    let bytes = if part == RecordPart::Key { &record.key } else { &record.value };
+    match Framed::find(part, bytes.as_ref()?, &record.headers)?.schema {
+        SchemaId::Number(id @ 1..) if !may_be_number(record, part) => Some((part, id)),
+        _ => None,
     }
 }
 

@@ -229,7 +229,7 @@ impl LineArgs {
 /// Writes a record as JSON. A decoded key or value gets additional fields, so that `topic produce` still
 /// finds the original bytes.
 fn write_object(out: &mut impl Write, record: &ConsumedRecord, decoded: &DecodedRecord) -> io::Result<()> {
-    if decoded.key.is_none() && decoded.value.is_none() {
+    if decoded.key.is_none() && decoded.value.is_none() && decoded.unknown_ids.is_empty() {
         return json_line(out, &row(record));
     }
     // The decoded JSON is appended as text, since parsing it would sort its members and round its numbers.
@@ -253,6 +253,10 @@ fn write_object(out: &mut impl Write, record: &ConsumedRecord, decoded: &Decoded
         if let Some(warning) = warning {
             write!(out, r#","{name}_warning":{}"#, serde_json::Value::from(warning.as_str()))?;
         }
+    }
+    for (part, id) in &decoded.unknown_ids {
+        let name = if *part == RecordPart::Key { "key" } else { "value" };
+        write!(out, r#","{name}_unknown_schema_id":{id}"#)?;
     }
     out.write_all(b"}\n")
 }

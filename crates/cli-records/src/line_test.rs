@@ -112,6 +112,7 @@ fn what_is_printed_is_read_as_the_same_record_or_the_loss_is_named() {
         let decoded = DecodedRecord {
             key: decode(RecordPart::Key, &record.key),
             value: decode(RecordPart::Value, &record.value),
+            unknown_ids: Vec::new(),
         };
         let mut line = Vec::new();
         args.write(&mut line, record, &decoded).unwrap();

@@ -9,7 +9,7 @@ use klamm_schema::RecordPart;
 use klamm_types::{Offset, TopicPartition};
 use serde::Serialize;
 
-use crate::decoding::{Decoded, DecodedRecord, RecordDecoder};
+use crate::decoding::{DecodedRecord, RecordDecoder};
 use crate::line::LineArgs;
 use crate::process::say;
 use crate::shown::json_line;
@@ -41,9 +41,13 @@ impl<'a> LinePrinter<'a> {
             let decodes_values = self.format.shows_decoded(RecordPart::Value);
             let mut line = Vec::new();
             for record in records {
-                let key = if decodes_keys { self.decode(record, RecordPart::Key).await } else { None };
-                let value = if decodes_values { self.decode(record, RecordPart::Value).await } else { None };
-                let decoded = DecodedRecord { key, value };
+                let mut decoded = DecodedRecord::default();
+                if decodes_keys && let Some(decoder) = &mut self.decoder {
+                    decoded.key = decoder.decode(record, RecordPart::Key, &mut decoded.unknown_ids).await;
+                }
+                if decodes_values && let Some(decoder) = &mut self.decoder {
+                    decoded.value = decoder.decode(record, RecordPart::Value, &mut decoded.unknown_ids).await;
+                }
                 line.clear();
                 self.format.write(&mut line, record, &decoded)?;
                 self.check(&line, record, &decoded);
@@ -63,10 +67,6 @@ impl<'a> LinePrinter<'a> {
                 record.partition, record.offset
             ));
         }
-    }
-
-    async fn decode(&mut self, record: &ConsumedRecord, part: RecordPart) -> Option<Decoded> {
-        self.decoder.as_mut()?.decode(record, part).await
     }
 }
 

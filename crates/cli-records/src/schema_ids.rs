@@ -11,7 +11,7 @@ use klamm_schema::{Framed, Header, RecordPart, SchemaId};
 pub(crate) struct SourceSchema {
     pub(crate) part: RecordPart,
     pub(crate) id: u32,
-    /// Missing in lines of releases before 0.7.0, and if the source's registry has no GUIDs.
+    /// Missing in lines of releases before 0.7.0, and if no registry of the source has told it.
     pub(crate) guid: Option<String>,
 }
 
@@ -35,6 +35,10 @@ pub enum SchemaProblem {
     NoRegistry,
     #[error("schema {0} of this cluster's registry does not decode it as the line shows it")]
     Different(u32),
+    #[error(
+        "the line does not show whether that is schema {0} here; give `topic consume` the source's --schema-registry"
+    )]
+    NotDecoded(u32),
     #[error("it cannot be looked up: {0}")]
     Lookup(String),
 }

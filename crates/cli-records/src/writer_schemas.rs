@@ -97,9 +97,9 @@ impl WriterSchemas {
             replace_id(source.part, &mut bytes, &mut record.headers, id);
             *bytes_of(record, source.part) = Some(bytes.clone());
         }
-        if let TargetSchema::Candidate(_) = target
-            && let Some(field) = record.decoded.iter().find(|field| field.part == source.part)
-        {
+        if let TargetSchema::Candidate(_) = target {
+            let field = record.decoded.iter().find(|field| field.part == source.part);
+            let field = field.ok_or(SchemaProblem::NotDecoded(id))?;
             let readings = self.readings(record, source.part).await;
             if !readings.iter().any(|reading| field.agrees_with(&bytes, reading)) {
                 return Err(SchemaProblem::Different(id));

@@ -62,18 +62,31 @@ async fn a_copy_in_another_cluster_has_the_same_schema_or_is_refused() {
     staging.klamm_with(SEND, raw.to_string()).await.assert(0, &["1 record"]);
     assert_eq!(last_line(&staging, " --raw").await["value"], raw["value"]);
 
-    a_cluster_without_a_registry_needs_the_address_of_one(&line, &source).await;
+    a_cluster_without_a_registry_needs_the_address_of_one(&line, &source, &staging).await;
     a_reference_may_mean_another_schema(&prod, &staging).await;
     an_id_of_another_context_is_kept(&prod, &source).await;
 }
 
-async fn a_cluster_without_a_registry_needs_the_address_of_one(line: &Value, source: &Cluster) {
+async fn a_cluster_without_a_registry_needs_the_address_of_one(
+    line: &Value,
+    source: &Cluster,
+    staging: &Terminal,
+) {
     let plain = Cluster::start(&one_node()).await.unwrap();
     let terminal = Terminal::new(&plain.endpoint(1));
     terminal.klamm("topic create orders --partitions 1").await.text();
     terminal.klamm_with(SEND, line.to_string()).await.assert(1, &["0 records", "has no registry"]);
-    let named = format!("{SEND} --schema-registry {}", registry_url(source, 1));
-    terminal.klamm_with(&named, line.to_string()).await.assert(0, &["1 record"]);
+    let named = format!(" --schema-registry {}", registry_url(source, 1));
+    terminal.klamm_with(&format!("{SEND}{named}"), line.to_string()).await.assert(0, &["1 record"]);
+
+    let unknown = last_line(&terminal, "").await.to_string();
+    staging
+        .klamm_with(SEND, unknown.clone())
+        .await
+        .assert(1, &["0 records", "the source's --schema-registry"]);
+    terminal.klamm_with(SEND, unknown).await.assert(0, &["1 record", "sent unchecked"]);
+    staging.klamm_with(SEND, last_line(&terminal, &named).await.to_string()).await.assert(0, &["1 record"]);
+    assert_eq!(last_line(staging, "").await["value_decoded"], line["value_decoded"]);
 }
 
 async fn a_reference_may_mean_another_schema(prod: &Terminal, staging: &Terminal) {

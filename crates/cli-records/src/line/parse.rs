@@ -229,7 +229,8 @@ fn read_object(line: &[u8], args: &LineArgs) -> Result<WrittenRecord, LineError>
         match name.as_str() {
             "topic" | "offset" | "key_encoding" | "value_encoding" => {}
             "key_schema_id" | "key_decoded" | "value_schema_id" | "value_decoded" => {}
-            "key_schema_guid" | "value_schema_guid" => {}
+            "key_schema_guid" | "value_schema_guid" | "key_unknown_schema_id" | "value_unknown_schema_id" => {
+            }
             "key_hex" | "key_checksum" | "value_hex" | "value_checksum" => {}
             "key_rounded_checksum" | "key_warning" | "value_rounded_checksum" | "value_warning" => {}
             "incomplete" => return Err(LineError::Incomplete(value.to_string())),
@@ -265,6 +266,7 @@ struct Members {
     encoding: &'static str,
     schema_id: &'static str,
     schema_guid: &'static str,
+    unknown_schema_id: &'static str,
     decoded: &'static str,
     hex: &'static str,
     checksum: &'static str,
@@ -277,6 +279,7 @@ const KEY: Members = Members {
     encoding: "key_encoding",
     schema_id: "key_schema_id",
     schema_guid: "key_schema_guid",
+    unknown_schema_id: "key_unknown_schema_id",
     decoded: "key_decoded",
     hex: "key_hex",
     checksum: "key_checksum",
@@ -288,6 +291,7 @@ const VALUE: Members = Members {
     encoding: "value_encoding",
     schema_id: "value_schema_id",
     schema_guid: "value_schema_guid",
+    unknown_schema_id: "value_unknown_schema_id",
     decoded: "value_decoded",
     hex: "value_hex",
     checksum: "value_checksum",
@@ -385,7 +389,8 @@ impl Object<'_> {
 
     /// The schema of a key or value, if its id is a number. A GUID means the same in every registry.
     fn schema(&self, names: &Members) -> Option<SourceSchema> {
-        let id = self.parsed.get(names.schema_id)?.as_u64()?.try_into().ok()?;
+        let id = self.parsed.get(names.schema_id).or_else(|| self.parsed.get(names.unknown_schema_id))?;
+        let id = id.as_u64()?.try_into().ok()?;
         let guid = self.text(names.schema_guid).map(str::to_owned);
         Some(SourceSchema { part: names.part, id, guid })
     }
