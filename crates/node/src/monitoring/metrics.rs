@@ -29,7 +29,7 @@ use klamm_controller::{ControllerMetrics, ControllerStatus};
 use klamm_kafka_api::{ClientMetrics, SchemaValidation, SocketServer};
 use klamm_metadata::{MetadataProvenance, SnapshotWriter};
 use klamm_registry::Monitor;
-use klamm_types::{AlarmCode, DurationCounts, ErrorCode};
+use klamm_types::{AlarmCode, AlarmSeverity, DurationCounts, ErrorCode};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -368,7 +368,11 @@ impl Samples<'_, '_> {
         let mut family =
             self.encoder.encode_descriptor("broker_active_alarms", help, None, MetricType::Gauge)?;
         let alarms = broker.alarms();
-        for code in AlarmCode::ALL {
+        // Users alert on this metric. Of the warnings, it is documented to count only one.
+        let is_counted = |code: &&AlarmCode| {
+            code.severity() != AlarmSeverity::Warning || **code == AlarmCode::DefaultsDiffer
+        };
+        for code in AlarmCode::ALL.iter().filter(is_counted) {
             let count = alarms.iter().filter(|alarm| alarm.code == *code).count();
             ConstGauge::new(as_gauge(count)).encode(family.encode_family(&[("code", code.name())])?)?;
         }
