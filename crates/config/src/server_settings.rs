@@ -423,7 +423,8 @@ mod tests {
         settings.set("log.retention.ms", "7d").unwrap();
         assert_eq!(settings.given(keys::LOG_RETENTION_MS), Some("604800000"));
         let error = settings.set("log.retention.ms", "6M").unwrap_err().to_string();
-        let expected = "log.retention.ms cannot be \"6M\": it must be at least 1, or -1, in milliseconds and without a unit";
+        let expected = "log.retention.ms cannot be \"6M\": it must be at least 1, or -1, in milliseconds; its unit is \
+                        not known, and months and years must be written in days";
         assert_eq!(error, expected);
         // The API's values are stored as they come, and Kafka's tools read them.
         let error = Table::Topic.find("retention.ms").unwrap().parse("7d").unwrap_err().to_string();

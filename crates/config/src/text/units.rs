@@ -70,6 +70,11 @@ pub(crate) fn without_unit(name: &str, text: &str) -> Option<String> {
         return None;
     }
     let (unit, number) = match time_unit(name) {
+        Some((unit, _)) if duration_millis(text).is_none() => {
+            return Some(format!(
+                "in {unit}; its unit is not known, and months and years must be written in days"
+            ));
+        }
         Some((unit, _)) => (unit, convert(name, text)),
         None if is_size(name) => ("bytes", size_bytes(text).map(|bytes| bytes.to_string())),
         None => return None,
@@ -116,6 +121,7 @@ mod tests {
 
     #[test]
     fn a_unit_is_counted_in_that_of_the_setting() {
+        let unknown = "in milliseconds; its unit is not known, and months and years must be written in days";
         for (name, text, said) in [
             ("log.retention.ms", "7d", Some("in milliseconds and without a unit: 604800000")),
             ("log.retention.hours", "7 days", Some("in hours and without a unit: 168")),
@@ -131,8 +137,8 @@ mod tests {
             ),
             ("log.retention.ms", "soon", None),
             ("log.retention.ms", "1h30m", Some("in milliseconds and without a unit: 5400000")),
-            ("log.retention.ms", "6M", Some("in milliseconds and without a unit")),
-            ("log.retention.ms", "1GB", Some("in milliseconds and without a unit")),
+            ("log.retention.ms", "6M", Some(unknown)),
+            ("log.retention.ms", "1GB", Some(unknown)),
             ("log.retention.ms", "12", None),
             ("num.partitions", "3x", None),
             ("log.segment.bytes", "99999999999999999999k", Some("in bytes and without a unit")),

@@ -39,7 +39,7 @@ const MISTAKES: [(&str, i32, &str, &str); 12] = [
         "topic create t -c retention.ms=6M",
         1,
         "topic t: retention.ms cannot be \"6M\" (INVALID_CONFIG)",
-        "in milliseconds and without a unit",
+        "months and years must be written in days",
     ),
     ("topic list --command-config absent", 1, "absent does not exist", "check the path"),
     (
