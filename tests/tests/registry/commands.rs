@@ -109,11 +109,13 @@ async fn files_are_read_as_editors_save_them(terminal: &Terminal) {
     let windows = format!("\u{feff}{}\r\n\r\n", SECOND.replace('\n', "\r\n"));
     let utf_16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let latin: Vec<u8> = SECOND.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
-    for (name, bytes) in [("a.avsc", windows.into_bytes()), ("b.json", utf_16), ("c.txt", latin)] {
+    for (name, bytes) in [("a.avsc", windows.into_bytes()), ("b.json", utf_16), ("c.txt", SECOND.into())] {
         terminal.save(name, bytes);
         let outcome = terminal.klamm(&format!("schema register orders-value {name}")).await;
         outcome.assert(0, &["version 2 already registered"]);
     }
+    terminal.save("d.avsc", latin);
+    terminal.klamm("schema register orders-value d.avsc").await.assert(1, &["line 1: is not UTF-8 text"]);
     terminal.save("text.json", r#"{"type": "string"}"#);
     terminal.klamm("schema register orders-key text.json").await.assert(2, &["--type avro or --type json"]);
     terminal.klamm("schema register orders-key text.json --type avro").await.text();
