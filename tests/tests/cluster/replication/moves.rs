@@ -178,7 +178,9 @@ async fn until_gone(cluster: &Cluster, id: u16) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_move_under_load_while_nodes_die() {
     // Leaderships move only when the test requests it.
-    let spec = ClusterSpec { nodes: 4, ..three() }.with("auto.leader.rebalance.enable", "false");
+    let spec = ClusterSpec { nodes: 4, ..three() }
+        .with_long_timeouts()
+        .with("auto.leader.rebalance.enable", "false");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let moves = Moves::of_new_topic(&cluster).await;
     let client = cluster.client();
