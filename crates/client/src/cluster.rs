@@ -17,7 +17,6 @@ use crate::NodeAddress;
 use crate::connection::{AnyRequest, Connection, ResponseFrame};
 use crate::error::ClientError;
 use crate::options::ClientOptions;
-use crate::retries::Retries;
 use crate::view::{ClusterView, Leader, TopicView};
 
 /// The most topics in one Metadata request of [`Cluster::topics`], so that the response arrives within the timeout.
@@ -47,20 +46,6 @@ struct Shared {
 }
 
 impl Cluster {
-    /// Requests the list of brokers from the first reachable server in `bootstrap`. Retries until the operation times
-    /// out.
-    pub async fn connect(bootstrap: Vec<NodeAddress>, options: ClientOptions) -> Result<Self, ClientError> {
-        let cluster = Self::new(bootstrap, options);
-        let mut retries = Retries::for_operation(&cluster.shared.options);
-        loop {
-            match cluster.metadata(Some(&[])).await {
-                Ok(_) => return Ok(cluster),
-                Err(error) if error.is_retryable() => retries.pause(error).await?,
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
     /// A cluster without metadata. It connects with the first request.
     pub fn new(bootstrap: Vec<NodeAddress>, options: ClientOptions) -> Self {
         let shared = Shared {

@@ -32,7 +32,6 @@ pub struct MetadataDelta {
     brokers: BTreeSet<BrokerId>,
     configs: BTreeSet<ConfigResource>,
     features: BTreeSet<String>,
-    producer_ids: bool,
     skips_records: bool,
 }
 
@@ -51,7 +50,6 @@ impl MetadataDelta {
             brokers: BTreeSet::new(),
             configs: BTreeSet::new(),
             features: BTreeSet::new(),
-            producer_ids: false,
             skips_records: false,
         }
     }
@@ -70,7 +68,6 @@ impl MetadataDelta {
         let (old, new) = (&delta.base.features, &image.features);
         let names = old.levels().chain(new.levels()).map(|(name, _)| name);
         delta.features = names.filter(|name| old.level(name) != new.level(name)).map(str::to_owned).collect();
-        delta.producer_ids = delta.base.producer_ids != image.producer_ids;
         let (old, new) = (&delta.base.offline, &image.offline);
         let differ = old.iter().filter(|&(broker, topic, id)| !new.contains(broker, topic, id));
         let differ = differ.chain(new.iter().filter(|&(broker, topic, id)| !old.contains(broker, topic, id)));
@@ -148,7 +145,6 @@ impl MetadataDelta {
             }
             MetadataRecord::ProducerIdsAllocated { broker, epoch, end } => {
                 self.image.producer_ids.allocate(*broker, *epoch, *end)?;
-                self.producer_ids = true;
             }
             MetadataRecord::QuorumFounded { id } => match self.image.quorum_id {
                 Some(known) => return Err(ReplayError::QuorumId { found: *id, known }),
@@ -346,11 +342,6 @@ impl MetadataDelta {
     /// was deleted.
     pub fn skips_records(&self) -> bool {
         self.skips_records
-    }
-
-    /// Whether producer ids were allocated.
-    pub fn producer_ids_changed(&self) -> bool {
-        self.producer_ids
     }
 }
 

@@ -250,7 +250,6 @@ fn a_step_to_a_snapshot_says_the_same_as_the_records() {
     assert!(between.changed_features().eq(delta.changed_features()));
     assert!(between.created_topics().eq(delta.created_topics()));
     assert!(between.deleted_topics().eq(delta.deleted_topics()));
-    assert_eq!(between.producer_ids_changed(), delta.producer_ids_changed());
 }
 
 #[test]

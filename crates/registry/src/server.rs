@@ -47,12 +47,6 @@ impl fmt::Debug for RegistryOptions {
 impl RegistryOptions {
     /// The topic that Confluent's registry and Karapace use by default.
     pub const TOPIC: &'static str = crate::client::facts::DEFAULT_TOPIC;
-
-    /// Returns options without TLS and logins, for a cluster that has neither.
-    pub fn open(bootstrap: Vec<NodeAddress>) -> Self {
-        let security = ClientSecurity::default();
-        Self { bootstrap, security, topic: Self::TOPIC.to_owned(), tls: None, users: None, audit: None }
-    }
 }
 
 #[derive(Clone, Debug)]

@@ -23,10 +23,6 @@ impl Deadline {
         Self(now + timeout.min(furthest))
     }
 
-    pub const fn at(instant: Instant) -> Self {
-        Self(instant)
-    }
-
     pub const fn instant(self) -> Instant {
         self.0
     }

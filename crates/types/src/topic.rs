@@ -51,13 +51,6 @@ impl TopicName {
     pub fn as_str(&self) -> &str {
         &self.0
     }
-
-    /// Whether the two names differ only in `.` and `_`. Their metrics would have the same names, so Kafka does not
-    /// allow both.
-    pub fn collides_with(&self, other: &Self) -> bool {
-        let fold = |b: u8| if b == b'.' { b'_' } else { b };
-        self.0.len() == other.0.len() && self.0.bytes().map(fold).eq(other.0.bytes().map(fold))
-    }
 }
 
 impl FromStr for TopicName {
@@ -132,13 +125,6 @@ mod tests {
         assert_eq!(TopicName::new("a/b"), Err(TopicNameError::Character('/')));
         assert_eq!(TopicName::new("caf\u{e9}"), Err(TopicNameError::Character('\u{e9}')));
         assert_eq!(TopicName::new(&"x".repeat(250)), Err(TopicNameError::Length(250)));
-    }
-
-    #[test]
-    fn dots_and_underscores_collide() {
-        let name = |n| TopicName::new(n).unwrap();
-        assert!(name("a.b").collides_with(&name("a_b")));
-        assert!(!name("a.b").collides_with(&name("a-b")));
     }
 
     #[test]

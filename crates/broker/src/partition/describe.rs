@@ -45,9 +45,4 @@ impl PartitionReader {
             log_end_offset,
         }
     }
-
-    /// The topic's `max.message.bytes`.
-    pub fn max_message_bytes(&self) -> u32 {
-        self.log.config().max_message_bytes
-    }
 }

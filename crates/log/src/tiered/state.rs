@@ -31,11 +31,6 @@ pub struct CutStateError {
 }
 
 impl CutState {
-    /// A state without producers. Epochs that start at `offset` or later are left out.
-    pub fn without_producers(offset: Offset, epochs: LeaderEpochCache) -> Self {
-        Self::new(offset, epochs, &Producers::new(usize::MAX))
-    }
-
     pub(super) fn new(offset: Offset, mut epochs: LeaderEpochCache, producers: &Producers) -> Self {
         epochs.truncate_from_end(offset);
         Self { offset, epochs, producers: snapshot::encode(producers).into() }

@@ -73,8 +73,9 @@ pub struct TopicsImage {
     counts: PartitionCounts,
 }
 
-/// A name ordered as if `.` and `_` were the same character. Two colliding names (see
-/// [`TopicName::collides_with`]) are one key, so that one lookup finds both the topic and a collision.
+/// A name ordered as if `.` and `_` were the same character. Kafka does not allow two names that differ
+/// only in these, since their metrics would have the same names. Such names are one key, so that one lookup finds
+/// both the topic and a collision.
 #[derive(Clone, Debug)]
 struct FoldedName(TopicName);
 
