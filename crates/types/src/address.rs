@@ -12,13 +12,16 @@ pub struct NodeAddress {
 }
 
 /// Why a text is not an address that a client can connect to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseAddressError {
     /// There is no colon, or no host before it.
+    #[error("`{text}` is not host:port")]
     Shape { text: String },
     /// The text starts with a secure protocol. Ignoring it could send data in plain text.
+    #[error("`{text}` needs TLS or SASL: give host:port, and set the protocol in the client's settings")]
     Protocol { text: String },
     /// The part after the last colon is not a valid port.
+    #[error("`{text}` does not end in a port from 1 to 65535")]
     Port { text: String },
 }
 
@@ -77,23 +80,6 @@ impl fmt::Display for NodeAddress {
         f.write_str(&format_address(&self.host, self.port))
     }
 }
-
-impl fmt::Display for ParseAddressError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Shape { text } => write!(f, "`{text}` is not host:port"),
-            Self::Protocol { text } => {
-                write!(
-                    f,
-                    "`{text}` needs TLS or SASL: give host:port, and set the protocol in the client's settings"
-                )
-            }
-            Self::Port { text } => write!(f, "`{text}` does not end in a port from 1 to 65535"),
-        }
-    }
-}
-
-impl std::error::Error for ParseAddressError {}
 
 #[cfg(test)]
 mod tests {

@@ -82,11 +82,13 @@ impl FromStr for QuorumId {
 }
 
 /// Why a text is not a [`TopicId`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicIdError {
     /// The text does not have 22 characters; it has this many.
+    #[error("a topic id has 22 characters, not {0}")]
     Length(usize),
     /// The byte at this position is not of the URL-safe base64 alphabet, or has bits past the 128th.
+    #[error("character {0} of a topic id is not base64 (URL-safe)")]
     Character(usize),
 }
 
@@ -160,17 +162,6 @@ impl FromStr for TopicId {
         Ok(Self(bits.to_be_bytes()))
     }
 }
-
-impl fmt::Display for TopicIdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Length(len) => write!(f, "a topic id has 22 characters, not {len}"),
-            Self::Character(at) => write!(f, "character {at} of a topic id is not base64 (URL-safe)"),
-        }
-    }
-}
-
-impl std::error::Error for TopicIdError {}
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,5 @@
 //! The leader epochs of a log (KIP-101, KIP-279, KIP-320).
 
-use std::fmt;
-
 use crate::{LeaderEpoch, Offset};
 
 /// One epoch and the first offset it may have written.
@@ -23,7 +21,8 @@ pub struct EpochEndOffset {
 }
 
 /// Entries that are not strictly increasing in both fields.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("leader epoch {} at offset {} is not past the entry before it", entry.epoch, entry.start_offset)]
 pub struct EpochOrderError {
     /// The entry that is not past the one before it.
     pub entry: EpochEntry,
@@ -146,15 +145,6 @@ impl LeaderEpochCache {
         );
     }
 }
-
-impl fmt::Display for EpochOrderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let EpochEntry { epoch, start_offset } = self.entry;
-        write!(f, "leader epoch {epoch} at offset {start_offset} is not past the entry before it")
-    }
-}
-
-impl std::error::Error for EpochOrderError {}
 
 #[cfg(test)]
 mod tests {

@@ -40,37 +40,17 @@ pub enum MirrorState {
 }
 
 /// Why a mirror refuses a writer other than the copier.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MirrorRefusal {
+    #[error("the topic is a mirror; write to its source, or make it writable with `klamm mirror stop`")]
     Mirroring,
+    #[error("the topic is a mirror that becomes writable when `klamm mirror stop` has finished")]
     Stopping,
+    #[error("mirrored records of the topic may have the producer id {0} too; restart this producer")]
     ForeignProducerId(ProducerId),
+    #[error("the topic is read-only, because `klamm tier recover` has created it")]
     Recovery,
 }
-
-impl fmt::Display for MirrorRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Mirroring => f.write_str(
-                "the topic is a mirror; write to its source, or make it writable with `klamm mirror stop`",
-            ),
-            Self::Stopping => f.write_str(
-                "the topic is a mirror that becomes writable when `klamm mirror stop` has finished",
-            ),
-            Self::Recovery => {
-                f.write_str("the topic is read-only, because `klamm tier recover` has created it")
-            }
-            Self::ForeignProducerId(id) => {
-                write!(
-                    f,
-                    "mirrored records of the topic may have the producer id {id} too; restart this producer"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for MirrorRefusal {}
 
 impl MirrorRefusal {
     /// The error code for a client. While the mirror is being stopped the code is retriable, so producers
@@ -127,16 +107,9 @@ impl fmt::Display for MirrorState {
 }
 
 /// A text that names no [`MirrorState`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("a mirror is mirroring, stopping, aborting or stopped")]
 pub struct UnknownMirrorState;
-
-impl fmt::Display for UnknownMirrorState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a mirror is mirroring, stopping, aborting or stopped")
-    }
-}
-
-impl std::error::Error for UnknownMirrorState {}
 
 impl FromStr for MirrorState {
     type Err = UnknownMirrorState;

@@ -13,15 +13,19 @@ use crate::PartitionId;
 pub struct TopicName(Arc<str>);
 
 /// Why a text is not a [`TopicName`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
     /// The text is empty.
+    #[error("a topic name cannot be empty")]
     Empty,
     /// The text is `.` or `..`.
+    #[error("a topic name cannot be '.' or '..'")]
     Dots,
     /// The text has this many characters, more than 249.
+    #[error("a topic name has at most 249 characters, not {0}")]
     Length(usize),
     /// The text has this character, which is not of `[a-zA-Z0-9._-]`.
+    #[error("a topic name is made of [a-zA-Z0-9._-], not '{}'", .0.escape_default())]
     Character(char),
 }
 
@@ -66,21 +70,6 @@ impl fmt::Display for TopicName {
         f.pad(&self.0)
     }
 }
-
-impl fmt::Display for TopicNameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("a topic name cannot be empty"),
-            Self::Dots => f.write_str("a topic name cannot be '.' or '..'"),
-            Self::Length(len) => write!(f, "a topic name has at most 249 characters, not {len}"),
-            Self::Character(c) => {
-                write!(f, "a topic name is made of [a-zA-Z0-9._-], not '{}'", c.escape_default())
-            }
-        }
-    }
-}
-
-impl std::error::Error for TopicNameError {}
 
 /// One partition of one topic. Its text form, `topic-partition`, names its directory on disk.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
