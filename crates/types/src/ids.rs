@@ -3,6 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use base64::DecodeError;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($int:ty)) => {
         $(#[$doc])*
@@ -97,7 +100,6 @@ impl TopicId {
     pub const ZERO: Self = Self([0; 16]);
 
     const TEXT_LEN: usize = 22;
-    const ALPHABET: &'static [u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
     /// The id that clients see after the topic was renamed. A topic that returns to a name gets the id that it had
     /// under that name.
@@ -119,15 +121,7 @@ impl TopicId {
 
 impl fmt::Display for TopicId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // 128 bits, six at a time from the front; the last character carries two bits and four zeros.
-        let bits = u128::from_be_bytes(self.0);
-        let mut text = String::with_capacity(Self::TEXT_LEN);
-        for i in 0..Self::TEXT_LEN {
-            let end = 6 * (i + 1);
-            let six = if end <= 128 { bits >> (128 - end) } else { bits << (end - 128) } & 0x3f;
-            text.push(char::from(Self::ALPHABET[six as usize]));
-        }
-        f.pad(&text)
+        f.pad(&BASE64_URL_SAFE_NO_PAD.encode(self.0))
     }
 }
 
@@ -141,25 +135,15 @@ impl FromStr for TopicId {
     type Err = TopicIdError;
 
     fn from_str(text: &str) -> Result<Self, TopicIdError> {
-        let text = text.as_bytes();
         if text.len() != Self::TEXT_LEN {
             return Err(TopicIdError::Length(text.len()));
         }
-        let mut bits: u128 = 0;
-        for (i, byte) in text.iter().enumerate() {
-            let Some(six) = Self::ALPHABET.iter().position(|a| a == byte) else {
-                return Err(TopicIdError::Character(i));
-            };
-            let six = six as u128;
-            if i + 1 < Self::TEXT_LEN {
-                bits = bits << 6 | six;
-            } else if six & 0xf == 0 {
-                bits = bits << 2 | six >> 4;
-            } else {
-                return Err(TopicIdError::Character(i));
-            }
+        match BASE64_URL_SAFE_NO_PAD.decode(text) {
+            Ok(bytes) => Ok(Self(bytes.try_into().expect("22 characters without padding are 16 bytes"))),
+            Err(DecodeError::InvalidByte(at, _)) => Err(TopicIdError::Character(at)),
+            // The last character is padding, or has bits past the 128th.
+            Err(_) => Err(TopicIdError::Character(Self::TEXT_LEN - 1)),
         }
-        Ok(Self(bits.to_be_bytes()))
     }
 }
 
