@@ -49,4 +49,4 @@ pub use text::environment::{Variable, read_variable};
 pub use text::host_limits::Host;
 pub use text::properties::{PropertiesError, Property, escape_value, read_properties, unescape_value};
 pub use text::units;
-pub use value::{Value, ValueError};
+pub use value::{Value, ValueError, java_double};

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use klamm_client::{Admin, ConfigOperation, EntityType, QuotaEntity, SecurityAdmin};
+use klamm_config::java_double;
 
 use super::Stopped;
 use super::selection::{Name, Part};
@@ -71,15 +72,6 @@ impl Change {
     pub(super) async fn apply(self, admin: &Admin) -> Result<(), Stopped> {
         Ok(SecurityAdmin::new(admin).alter_quotas(&self.entity, &self.quotas).await?)
     }
-}
-
-/// A positive number as `Double.toString` writes it.
-fn java_double(number: f64) -> String {
-    if (1e-3..1e7).contains(&number) {
-        return format!("{number:?}");
-    }
-    let text = format!("{number:E}");
-    if text.contains('.') { text } else { text.replace('E', ".0E") }
 }
 
 #[cfg(test)]
