@@ -34,6 +34,7 @@ pub use exit::{Exit, without_error_numbers};
 pub use input::ask::ConfirmArgs;
 pub use input::text_file::first_line;
 pub use kafka::KafkaTool;
+pub use klamm_client::shell::word as shell_word;
 pub use output::columns::{Columns, size as shown_size};
 pub use session::ClusterArgs;
 pub use session::registry::RegistryArgs;

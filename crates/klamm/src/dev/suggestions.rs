@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klamm_cli::DEFAULT_BROKER;
+use klamm_cli::{DEFAULT_BROKER, shell_word};
 
 use super::containers::HOST;
 use super::layout::{Layout, NodePlan};
@@ -24,7 +24,7 @@ pub(super) fn ready(
     for node in layout.nodes() {
         let pid = pids.get(&node.id).copied().unwrap_or_default();
         let NodePlan { id, client_port, admin_port, log, .. } = node;
-        let log = quoted(&log.to_string_lossy());
+        let log = shell_word(&log.to_string_lossy());
         // Writing to a string does not fail.
         let _ = writeln!(
             text,
@@ -42,7 +42,7 @@ pub(super) fn ready(
         let _ = writeln!(text, "  console in the browser: http://{address}");
     }
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("klamm"));
-    let program = quoted(&program.to_string_lossy());
+    let program = shell_word(&program.to_string_lossy());
     let replicas = layout.nodes().len().min(3);
     let _ = writeln!(text, "try, in another window:");
     if !bootstrap.split(',').any(|address| address == DEFAULT_BROKER) {
@@ -79,23 +79,14 @@ fn for_containers(nodes: &[NodePlan]) -> Option<String> {
     Some(format!("bootstrap.servers={brokers} schema.registry.url={registries}"))
 }
 
-/// Quotes a text for a shell.
-fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=@%+,".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_path_is_one_word() {
-        assert_eq!(quoted("/usr/bin/klamm"), "/usr/bin/klamm");
-        assert_eq!(quoted("/my files/klamm"), "'/my files/klamm'");
-        assert_eq!(quoted("/Tom's/$x"), r"'/Tom'\''s/$x'");
+        assert_eq!(shell_word("/usr/bin/klamm"), "/usr/bin/klamm");
+        assert_eq!(shell_word("/my files/klamm"), "'/my files/klamm'");
+        assert_eq!(shell_word("/Tom's/$x"), r"'/Tom'\''s/$x'");
     }
 }
