@@ -23,7 +23,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 
 /// Runs `work`, which may wait for a disk, on this thread. A worker of a runtime first passes its other tasks to
 /// another thread.
-pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         _ => work(),

@@ -45,6 +45,7 @@ pub mod storage;
 pub mod supervision;
 pub mod tier;
 
+pub use blocking::block_in_place;
 pub use broker::{Broker, BrokerFailure, BrokerOptions, BrokerStartError, ShutdownError, StartingBroker};
 pub use clock::Clock;
 pub use config::BrokerConfig;

@@ -9,12 +9,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use klamm_broker::block_in_place;
 use klamm_broker::partition::{ReadFailure, ReadIsolation};
 use klamm_coordinator::share::partition::{AcquireMode, Delays, Fetch, LogBatch, Now};
 use klamm_log::ReadError;
 use klamm_types::Offset;
 
-use super::batches::{DueTimes, Run, blocking};
+use super::batches::{DueTimes, Run};
 use super::served::{Active, Lease};
 use super::waiting::{COPIED_BYTES_MAX, Trimmer, is_sparse};
 use super::{FetchedBatches, FetchedRecords, ShareError, ShareMember};
@@ -149,7 +150,7 @@ fn batches_of(parts: Vec<Part>, mut trimmer: Trimmer<'_>) -> Vec<FetchedBatches>
         }
         batches
     };
-    if reads_log { blocking(collect) } else { collect() }
+    if reads_log { block_in_place(collect) } else { collect() }
 }
 
 /// Returns the number of bytes from the first available record to the end of the log. If one read does not
@@ -184,7 +185,7 @@ impl Walk<'_> {
         }
         // All further reads share one blocking section. Otherwise each of them would move the other tasks to
         // another thread.
-        blocking(|| {
+        block_in_place(|| {
             while let Some(next) = missing {
                 missing = self.read_and_step(next)?;
             }

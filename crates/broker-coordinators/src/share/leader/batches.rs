@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use klamm_broker::block_in_place;
 use klamm_broker::partition::{
     PartitionRead, ReadFailure, ReadFrom, ReadIsolation, ReadRequest, RecordSlice, RemoteReader,
 };
@@ -12,7 +13,6 @@ use klamm_coordinator::share::partition::{DELIVER_AT_HEADER, Delays};
 use klamm_log::{AbortedTxn, ReadError};
 use klamm_record::{BatchHeader, Batches, Codec, RecordBatch};
 use klamm_types::{Offset, Timestamp};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::served::ServedPartition;
 
@@ -140,7 +140,7 @@ impl Run {
             &wanted[..wanted.partition_point(|batch| batch.first.0 - first.first.0 < SEARCHED_RECORDS_MAX)];
         let last = wanted.last().unwrap_or(first);
         due_times.offsets = first.first..first.first;
-        blocking(|| {
+        block_in_place(|| {
             let slice = self.part(first.bytes.start..last.bytes.end);
             let mut buffer = Vec::new();
             let bytes = slice.as_ref().map(|slice| slice.read(&mut buffer)).transpose()?.unwrap_or_default();
@@ -200,14 +200,6 @@ fn add_due_times(batch: &RecordBatch<'_>, delays: Delays, times: &mut Vec<(Offse
         let header = record.headers().filter(|(key, _)| *key == DELIVER_AT_HEADER.as_bytes()).last();
         let due = header.and_then(|(_, value)| delays.due_by_header(record.timestamp, value?));
         times.extend(due.map(|due| (record.offset, due)));
-    }
-}
-
-/// Runs `work` without holding up the other tasks of this thread.
-pub(super) fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
     }
 }
 
