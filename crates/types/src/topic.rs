@@ -13,15 +13,19 @@ use crate::PartitionId;
 pub struct TopicName(Arc<str>);
 
 /// Why a text is not a [`TopicName`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
     /// The text is empty.
+    #[error("a topic name cannot be empty")]
     Empty,
     /// The text is `.` or `..`.
+    #[error("a topic name cannot be '.' or '..'")]
     Dots,
     /// The text has this many characters, more than 249.
+    #[error("a topic name has at most 249 characters, not {0}")]
     Length(usize),
     /// The text has this character, which is not of `[a-zA-Z0-9._-]`.
+    #[error("a topic name is made of [a-zA-Z0-9._-], not '{}'", .0.escape_default())]
     Character(char),
 }
 
@@ -51,13 +55,6 @@ impl TopicName {
     pub fn as_str(&self) -> &str {
         &self.0
     }
-
-    /// Whether the two names differ only in `.` and `_`. Their metrics would have the same names, so Kafka does not
-    /// allow both.
-    pub fn collides_with(&self, other: &Self) -> bool {
-        let fold = |b: u8| if b == b'.' { b'_' } else { b };
-        self.0.len() == other.0.len() && self.0.bytes().map(fold).eq(other.0.bytes().map(fold))
-    }
 }
 
 impl FromStr for TopicName {
@@ -73,21 +70,6 @@ impl fmt::Display for TopicName {
         f.pad(&self.0)
     }
 }
-
-impl fmt::Display for TopicNameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("a topic name cannot be empty"),
-            Self::Dots => f.write_str("a topic name cannot be '.' or '..'"),
-            Self::Length(len) => write!(f, "a topic name has at most 249 characters, not {len}"),
-            Self::Character(c) => {
-                write!(f, "a topic name is made of [a-zA-Z0-9._-], not '{}'", c.escape_default())
-            }
-        }
-    }
-}
-
-impl std::error::Error for TopicNameError {}
 
 /// One partition of one topic. Its text form, `topic-partition`, names its directory on disk.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -132,13 +114,6 @@ mod tests {
         assert_eq!(TopicName::new("a/b"), Err(TopicNameError::Character('/')));
         assert_eq!(TopicName::new("caf\u{e9}"), Err(TopicNameError::Character('\u{e9}')));
         assert_eq!(TopicName::new(&"x".repeat(250)), Err(TopicNameError::Length(250)));
-    }
-
-    #[test]
-    fn dots_and_underscores_collide() {
-        let name = |n| TopicName::new(n).unwrap();
-        assert!(name("a.b").collides_with(&name("a_b")));
-        assert!(!name("a.b").collides_with(&name("a-b")));
     }
 
     #[test]
