@@ -35,7 +35,7 @@ fn a_node_starts_serves_and_keeps_its_topics_over_a_restart() {
     );
     assert!(metrics.contains("\nklamm_process_threads ") && metrics.ends_with("# EOF\n"), "{metrics}");
     let has_alarm = |code| metrics.contains(&format!("klamm_broker_active_alarms{{code=\"{code}\"}}"));
-    assert!(has_alarm("defaults-differ") && has_alarm("overloaded"), "{metrics}");
+    assert!(has_alarm("defaults-differ") && !has_alarm("overloaded"), "{metrics}");
     assert_eq!(std::fs::metadata(&data).unwrap().permissions().mode() & 0o777, 0o700);
     assert!(klamm_tests::single_node::is_ok(node.admin_port, "/livez"));
     assert_eq!(node.stop(), Some(0));
