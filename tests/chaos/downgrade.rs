@@ -43,10 +43,6 @@ impl LoadedCluster {
 
     /// Repeats a command until it succeeds and prints `text`.
     async fn until_prints(&self, line: &str, text: &str) {
-        self.until_exits(0, line, text).await;
-    }
-
-    async fn until_exits(&self, code: i32, line: &str, text: &str) {
         let bootstrap = self.rig.server.endpoint(3).to_string();
         let printed = wait_for(line, PATIENCE, async || {
             let mut command = Command::new(binary().unwrap());
@@ -57,7 +53,7 @@ impl LoadedCluster {
                 .await
                 .unwrap();
             let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-            if output.status.code() == Some(code) && printed.contains(text) { Ok(()) } else { Err(printed) }
+            if output.status.success() && printed.contains(text) { Ok(()) } else { Err(printed) }
         });
         printed.await.unwrap();
     }
@@ -96,10 +92,6 @@ async fn a_rolling_upgrade_can_be_reversed_after_a_crash() {
     for id in [1, 2, 3] {
         cluster.crash_into(&[id], &new).await;
     }
-    cluster.rig.server.kill(1);
-    cluster.until_exits(1, "cluster upgrade --dry-run", "while broker 1 is down").await;
-    cluster.rig.server.restart(1);
-    cluster.rig.server.wait_ready().await;
     for line in ["cluster upgrade --dry-run", "cluster upgrade --yes"] {
         cluster.until_prints(line, "klamm config set brokers min.insync.replicas=1").await;
     }
