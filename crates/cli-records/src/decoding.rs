@@ -73,7 +73,9 @@ impl RecordDecoder {
             return None;
         };
         let decoding = self.decoders.decode(registry, record, part).await?;
-        if decoding.format.is_none() {
+        let is_number =
+            may_be_number(record, part) && decoding.json.as_ref().is_err_and(Undecoded::is_unknown_id);
+        if decoding.format.is_none() && !is_number {
             unknown_ids.extend(probable_id(record, part));
         }
         match decoding.json {
@@ -94,7 +96,7 @@ impl RecordDecoder {
                     warning,
                 });
             }
-            Err(reason) if reason.is_unknown_id() && may_be_number(record, part) => {}
+            Err(_) if is_number => {}
             Err(Undecoded::Request(error)) if error.is_not_found() => {
                 self.warn(&format!("the registry has no schema {}", decoding.schema));
             }
@@ -117,7 +119,7 @@ impl RecordDecoder {
 fn probable_id(record: &ConsumedRecord, part: RecordPart) -> Option<(RecordPart, u32)> {
     let bytes = if part == RecordPart::Key { &record.key } else { &record.value };
     match Framed::find(part, bytes.as_ref()?, &record.headers)?.schema {
-        SchemaId::Number(id @ 1..) if !may_be_number(record, part) => Some((part, id)),
+        SchemaId::Number(id @ 1..) => Some((part, id)),
         _ => None,
     }
 }

@@ -89,7 +89,9 @@ impl WriterSchemas {
         let id = match target {
             TargetSchema::Same(id) | TargetSchema::Candidate(id) => id,
             TargetSchema::Unchecked(reason) => {
-                record.warnings.push(format!("has a schema id that is sent unchecked, since {reason}"));
+                record
+                    .warnings
+                    .push(format!("seems to have a schema id, which is sent unchecked, since {reason}"));
                 return Ok(());
             }
         };
@@ -98,11 +100,17 @@ impl WriterSchemas {
             *bytes_of(record, source.part) = Some(bytes.clone());
         }
         if let TargetSchema::Candidate(_) = target {
-            let field = record.decoded.iter().find(|field| field.part == source.part);
-            let field = field.ok_or(SchemaProblem::NotDecoded(id))?;
             let readings = self.readings(record, source.part).await;
-            if !readings.iter().any(|reading| field.agrees_with(&bytes, reading)) {
-                return Err(SchemaProblem::Different(id));
+            match record.decoded.iter().find(|field| field.part == source.part) {
+                Some(field) if readings.iter().any(|reading| field.agrees_with(&bytes, reading)) => {}
+                Some(_) => return Err(SchemaProblem::Different(id)),
+                // These may be plain bytes that only begin like an id. Nobody can take them for another record.
+                None if readings == [Bytes::new()] => {
+                    record
+                        .warnings
+                        .push(format!("seems to have the schema id {id}, whose schema here does not fit it"));
+                }
+                None => return Err(SchemaProblem::NotDecoded(id)),
             }
         }
         Ok(())
@@ -125,7 +133,7 @@ impl WriterSchemas {
         self.registry.get_or_init(find).await
     }
 
-    /// What `topic consume` would print for this part, without and with `--iso-dates`.
+    /// What `topic consume` would print for this part, without and with `--iso-dates`. Empty if the bytes do not fit.
     async fn readings(&self, written: &WrittenRecord, part: RecordPart) -> Vec<Bytes> {
         let record = ConsumedRecord {
             partition: TopicPartition::new(self.topic.clone(), PartitionId(0)),

@@ -87,6 +87,14 @@ async fn a_cluster_without_a_registry_needs_the_address_of_one(
     terminal.klamm_with(SEND, unknown).await.assert(0, &["1 record", "sent unchecked"]);
     staging.klamm_with(SEND, last_line(&terminal, &named).await.to_string()).await.assert(0, &["1 record"]);
     assert_eq!(last_line(staging, "").await["value_decoded"], line["value_decoded"]);
+
+    // The first has the size of a 64-bit number, and is a refund. The second fits no schema.
+    for (bytes, code, said) in
+        [("0000000001808001", 1, "0 records"), ("0000000001312d000000000000000007", 0, "1 record")]
+    {
+        terminal.klamm(&format!("topic produce orders --value-encoding hex --value {bytes}")).await.text();
+        staging.klamm_with(SEND, last_line(&terminal, "").await.to_string()).await.assert(code, &[said]);
+    }
 }
 
 async fn a_reference_may_mean_another_schema(prod: &Terminal, staging: &Terminal) {
