@@ -14,8 +14,9 @@ use crate::session::{ConnectArgs, FormatArgs, block_on};
 /// What changes for clients when `klamm.version` reaches level 1.
 const MIN_ISR_NOTICE: &str = "from klamm.version 1 on, a partition with three or more replicas has min.insync.replicas=2, \
     unless its topic or the cluster sets a value. Writes with acks=all then fail while only one replica is in sync. To \
-    keep the default of 1, first run `klamm config set brokers min.insync.replicas=1`. Unencrypted metadata backups in \
-    the object store also lose their passwords and tokens";
+    keep the default of 1, first run `klamm config set brokers min.insync.replicas=1`. A schema registry's topic loses \
+    its own min.insync.replicas=1, which you can set again afterwards. Unencrypted metadata backups in the object \
+    store also lose their passwords and tokens";
 
 /// The features to raise.
 #[derive(Debug, clap::Args)]
