@@ -357,10 +357,9 @@ impl Replication for ReplicaService {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
         let disks = self.shared.context.hosted.disks();
-        let carried_rate = disks.iter().filter_map(|disk| disk.carried_rate()).max();
         let latencies = disks.into_iter().map(Disk::latency_micros);
         let sync_micros = futures_util::future::join_all(latencies).await.into_iter().max().unwrap_or(0);
-        Ok(Response::new(pb::MeasureDisksResponse { sync_micros, carried_rate }))
+        Ok(Response::new(pb::MeasureDisksResponse { sync_micros, carried_rate: Some(0) }))
     }
 
     async fn measure_lags(

@@ -442,7 +442,7 @@ pub struct MeasureDisksResponse {
     /// The highest value if a disk is demoted.
     #[prost(uint64, tag = "1")]
     pub sync_micros: u64,
-    /// The bytes per second that the busiest disk has recently shown that it can write. Brokers before 0.6.0 do not send it.
+    /// Always 0. Only 0.6.0 reads it: without it, or with a high rate, it would demote a disk that is merely saturated.
     #[prost(uint64, optional, tag = "2")]
     pub carried_rate: ::core::option::Option<u64>,
 }
