@@ -7,6 +7,8 @@ use klamm_metadata::BrokerFile;
 use klamm_tier::TierConfig;
 use klamm_types::BrokerId;
 
+pub(crate) const DISK_HANG_TIMEOUT_DEFAULT_MS: u32 = 3_000;
+
 /// The static settings of a broker, with Kafka's names.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
@@ -59,7 +61,7 @@ impl BrokerConfig {
             log_dirs,
             properties: BTreeMap::new(),
             replica_lag_time_max_ms: 30_000,
-            disk_hang_timeout_ms: Some(3_000),
+            disk_hang_timeout_ms: Some(DISK_HANG_TIMEOUT_DEFAULT_MS),
             recovery_threads_per_dir: 2,
             flush_threads_per_dir: 16,
             disk_backlog_bytes: 1 << 30,

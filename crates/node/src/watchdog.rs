@@ -26,11 +26,10 @@ use crate::roles::broker::Runtimes;
 use health::Health;
 use waits::{Threads, WATCHDOG_THREAD};
 
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(SAMPLE_MS as u64);
-/// How many brokers are asked whether they are stalled too, how long each may take, and how often they are asked.
+/// How many brokers are asked whether they are stalled too.
 const PEERS_MAX: usize = 6;
-const PEER_TIMEOUT: Duration = Duration::from_millis(700);
-const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long each may take to respond, and for how long its response counts.
+const SURVEY_TIME: Duration = Duration::from_millis(700);
 /// How many locked partitions a message names.
 const PARTITIONS_MAX: usize = 5;
 
@@ -62,7 +61,7 @@ pub(crate) fn start(
         health,
         progress: Vec::new(),
         survey: None,
-        verdict: Verdict::default(),
+        fence: None,
         successor: None,
     };
     let (sender, watched) = watch::channel(Watched::default());
@@ -90,7 +89,8 @@ struct WatchdogTask {
     progress: Vec<ThreadProgress>,
     /// The last answers of the peers, while there is something to decide.
     survey: Option<(Instant, Peers)>,
-    verdict: Verdict,
+    /// Why the broker asks to be fenced.
+    fence: Option<&'static str>,
     /// The voter that was last asked to take over during this stall.
     successor: Option<NodeAddress>,
 }
@@ -103,7 +103,7 @@ impl WatchdogTask {
             self.publish_stuck_work(&roles);
             self.act(&roles).await;
             drop(roles);
-            sleep(SAMPLE_INTERVAL).await;
+            sleep(Duration::from_millis(SAMPLE_MS.into())).await;
         }
     }
 
@@ -146,7 +146,7 @@ impl WatchdogTask {
         for canary in &mut self.canaries {
             canary.task.get_or_insert_with(|| canary.runtime.spawn(async {}));
         }
-        self.health.set_stalled(self.rules.is_stalled());
+        self.health.0.lock().is_stalled = self.rules.is_stalled();
     }
 
     fn publish_stuck_work(&self, roles: &Watched) {
@@ -162,13 +162,13 @@ impl WatchdogTask {
         } else {
             tracing::info!("this node makes progress again");
         }
-        self.health.set_stuck_work(stuck);
+        self.health.0.lock().stuck_work = stuck;
     }
 
     async fn act(&mut self, roles: &Watched) {
         let is_due = self.rules.verdict(Peers { working: 1, ..Peers::default() }) != Verdict::default();
         self.survey.take_if(|_| !is_due);
-        let is_surveyed = is_due && self.survey.is_none_or(|(at, _)| at.elapsed() >= SURVEY_INTERVAL);
+        let is_surveyed = is_due && self.survey.is_none_or(|(at, _)| at.elapsed() >= SURVEY_TIME);
         if is_surveyed {
             let peers = survey(roles).await;
             if self.survey.replace((Instant::now(), peers)).is_none() && peers.share_the_cause() {
@@ -179,8 +179,7 @@ impl WatchdogTask {
             }
         }
         let verdict = self.survey.map(|(_, peers)| self.rules.verdict(peers)).unwrap_or_default();
-        let before = std::mem::replace(&mut self.verdict, verdict);
-        self.health.set_dead(verdict.is_dead);
+        self.health.0.lock().is_dead = verdict.is_dead;
         if verdict.exits {
             tracing::error!(
                 stuck = self.health.stuck_work(),
@@ -190,21 +189,33 @@ impl WatchdogTask {
             std::process::exit(1);
         }
         if let Some(broker) = &roles.broker {
-            broker.set_in_doubt(self.rules.may_fence_broker());
-            if verdict.fences_broker != before.fences_broker {
-                broker.lifecycle().set_hung(verdict.fences_broker);
-            }
-            if verdict.fences_broker && !before.fences_broker {
-                tracing::warn!("this broker makes no progress; it is fenced until it does");
-            }
+            self.fence_broker(broker, verdict);
         }
         self.successor.take_if(|_| !verdict.resigns_controller);
         if let Some(controller) =
             roles.controller.as_ref().filter(|_| verdict.resigns_controller && is_surveyed)
-            && let Ok(Some(successor)) = timeout(SAMPLE_INTERVAL, controller.resign()).await
+            && let Ok(Some(successor)) =
+                timeout(Duration::from_millis(SAMPLE_MS.into()), controller.resign()).await
             && self.successor.replace(successor.clone()).as_ref() != Some(&successor)
         {
             tracing::warn!(%successor, "this controller makes no progress; another voter takes over");
+        }
+    }
+
+    fn fence_broker(&mut self, broker: &Broker, verdict: Verdict) {
+        broker.set_in_doubt(self.rules.may_fence_broker());
+        let fence = if self.rules.on_hung_disk(broker.hung_disk()) {
+            Some("a hung disk blocks this broker; it is fenced until the disk responds")
+        } else {
+            verdict.fences_broker.then_some("this broker makes no progress; it is fenced until it does")
+        };
+        if std::mem::replace(&mut self.fence, fence) == fence {
+            return;
+        }
+        broker.lifecycle().set_hung(fence.is_some());
+        match fence {
+            Some(reason) => tracing::warn!("{reason}"),
+            None => tracing::info!("this broker is no longer blocked, and asks to be unfenced"),
         }
     }
 }
@@ -217,7 +228,7 @@ async fn survey(roles: &Watched) -> Peers {
         addresses = controller.other_voters();
     }
     let mut peers = Peers::default();
-    for outcome in join_all(addresses.iter().map(|address| probe_node(address, PEER_TIMEOUT))).await {
+    for outcome in join_all(addresses.iter().map(|address| probe_node(address, SURVEY_TIME))).await {
         match outcome {
             ProbeOutcome::Answered { is_stalled: true, .. } | ProbeOutcome::Silent => peers.stalled += 1,
             ProbeOutcome::Answered { .. } | ProbeOutcome::Closed => peers.working += 1,

@@ -48,8 +48,8 @@ mod truncation;
 pub mod watchdog;
 
 pub use disk::{
-    CatchUp, CatchUpResponse, DiskBacklog, DiskHealth, DiskMonitor, DiskSample, DiskSymptom, FetchGate,
-    LogsSample, PeerDisks, catch_up_window,
+    CatchUp, CatchUpResponse, DiskBacklog, DiskHealth, DiskMonitor, DiskSample, DiskState, DiskSymptom,
+    FetchGate, catch_up_window,
 };
 pub use effect::{Acknowledged, Effect, Effects, FetchBounds, IsrMember, IsrProposal, ReadBounds};
 pub use errors::{Alarm, AppendError, DeletionError, FetchError, ReadDenied};

@@ -15,9 +15,10 @@ pub const SAMPLE_MS: u32 = 200;
 const BUSY_TIMEOUTS: u32 = 50;
 /// Work that has computed for this long without a step is in an endless loop, and counts as blocked from then on.
 const ENDLESS_MS: u32 = 300_000;
-/// For how long work is stuck and blocked before the node reports itself dead, and before it exits.
+/// For how long work is stuck and blocked before the node reports itself dead. It exits after twice as long.
 const DEAD_MS: u32 = 10_000;
-const EXIT_MS: u32 = 20_000;
+/// For how long clients or a change of the metadata may wait beside a [`HungDisk`].
+const HUNG_DISK_MS: u32 = 2_000;
 
 /// A kind of watched work.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -89,6 +90,15 @@ pub struct Pending {
     pub steps: u64,
 }
 
+/// A disk that is hung and demoted. Threads that all partitions need may have got stuck on it before that was known, or
+/// in reads.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct HungDisk {
+    /// Its writes hang, and run on the threads that serve clients.
+    pub blocks_clients: bool,
+    pub is_applying_metadata: bool,
+}
+
 /// The other nodes that were reached.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Peers {
@@ -144,12 +154,14 @@ pub struct Watchdog {
     silence_timeout_ms: u32,
     limit_min_ms: u32,
     stalls: BTreeMap<(Work, u32), Stall>,
+    /// For how long the broker has stood still beside a hung disk.
+    hung_disk_ms: u32,
 }
 
 impl Watchdog {
     /// The limits are multiples of `silence_timeout_ms`, and at least `limit_min_ms`.
     pub fn new(silence_timeout_ms: u32, limit_min_ms: u32) -> Self {
-        Self { silence_timeout_ms, limit_min_ms, stalls: BTreeMap::new() }
+        Self { silence_timeout_ms, limit_min_ms, stalls: BTreeMap::new(), hung_disk_ms: 0 }
     }
 
     /// Takes a sample. `wait_of` is called only for work that has not advanced since the last one.
@@ -163,6 +175,15 @@ impl Watchdog {
             }
             self.stalls.insert(key, known.unwrap_or(Stall { steps: one.steps, ..Stall::default() }));
         }
+    }
+
+    /// Follows each sample. Returns whether the broker must be fenced because `disk` blocks it. This needs no [`Peers`],
+    /// since the demotion has shown that they do not share the cause.
+    pub fn on_hung_disk(&mut self, disk: Option<HungDisk>) -> bool {
+        let clients_wait = self.stalls.get(&(Work::DataTasks, 0)).is_some_and(|stall| stall.total_ms > 0);
+        let stands_still = disk.is_some_and(|disk| clients_wait || disk.is_applying_metadata);
+        self.hung_disk_ms = if stands_still { self.hung_disk_ms.saturating_add(SAMPLE_MS) } else { 0 };
+        self.hung_disk_ms > HUNG_DISK_MS || disk.is_some_and(|disk| disk.blocks_clients)
     }
 
     /// The work that is stuck, each kind once.
@@ -209,7 +230,7 @@ impl Watchdog {
             resigns_controller: has_successor && cannot_decide,
             fences_broker: has_successor && stuck.iter().any(|work| work.stops_broker()),
             is_dead: overdue_ms >= DEAD_MS,
-            exits: overdue_ms >= EXIT_MS,
+            exits: overdue_ms >= 2 * DEAD_MS,
         }
     }
 

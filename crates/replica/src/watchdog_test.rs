@@ -87,3 +87,26 @@ fn the_end_of_a_shared_cause_leaves_each_node_its_time() {
     }
     assert_eq!(times(watchdog, Work::DataTasks, &[Wait::Blocked], WELL)[2..], [Some(9_800), Some(19_800)]);
 }
+
+#[test]
+fn a_hung_disk_costs_the_broker_role_only_while_it_blocks_all_partitions() {
+    // The disk is demoted after the data threads have been stalled, or not, for three seconds.
+    let fenced_after = |disk, is_stalled: bool| {
+        let mut watchdog = Watchdog::new(600, 60_000);
+        let mut steps = 0;
+        let mut sample = |disk| {
+            steps += u64::from(!is_stalled);
+            watchdog.on_sample(&[Pending { work: Work::DataTasks, id: 0, steps }], |_| Wait::Disk);
+            watchdog.on_hung_disk(disk)
+        };
+        assert!((0..3_000 / SAMPLE_MS).all(|_| !sample(None)));
+        let millis = (0..60_000).step_by(SAMPLE_MS as usize).find(|_| sample(Some(disk)));
+        assert!(!sample(None), "the disk responds again");
+        millis
+    };
+    let apart = HungDisk::default();
+    assert_eq!(fenced_after(apart, false), None);
+    assert_eq!(fenced_after(apart, true), Some(2_000));
+    assert_eq!(fenced_after(HungDisk { is_applying_metadata: true, ..apart }, false), Some(2_000));
+    assert_eq!(fenced_after(HungDisk { blocks_clients: true, ..apart }, false), Some(0));
+}

@@ -1,6 +1,7 @@
 //! What a node's watchdog needs of its broker. Nothing here waits for a lock that stuck work may hold.
 
 use klamm_log::FlushQueue;
+use klamm_replica::watchdog::HungDisk;
 use klamm_rpc::NodeAddress;
 use klamm_types::TopicPartition;
 
@@ -15,6 +16,14 @@ impl Broker {
     /// Whether a disk completes no fsync, not even that of a probe.
     pub fn has_stalled_disk(&self) -> bool {
         self.replicas.log_dirs().disks().iter().any(|disk| disk.is_stalled())
+    }
+
+    /// `None` unless a disk is hung and demoted.
+    pub fn hung_disk(&self) -> Option<HungDisk> {
+        let mut disks = self.replicas.log_dirs().disks().iter();
+        let disk = disks.find(|disk| disk.health().is_hung() && disk.health().is_demoted())?;
+        let blocks_clients = disk.threads().is_none() && disk.hangs_in_writes();
+        Some(HungDisk { blocks_clients, is_applying_metadata: self.replicas.is_applying() })
     }
 
     /// The partitions whose lock is held at this moment.

@@ -166,7 +166,7 @@ impl StartingBroker {
         let hosted = Arc::clone(&links.replicas);
         let service = ReplicaService::new(links.identity.clone(), hosted, options.silence_timeout_ms);
         let isolation = links.start_silence_watch(&options, &lifecycle, &service, &mut tasks);
-        links.start_disk_watch(&options, &lifecycle, &mut tasks);
+        links.start_disk_watch(&options, &service, &mut tasks);
         let peers = links.peers(&options);
         let Links { clock, controller, metadata, replicas, .. } = links;
         let repairs = Repairs::start(Arc::clone(&replicas), peers.clone(), clock);

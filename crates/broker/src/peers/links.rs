@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use klamm_metadata::{MetadataDelta, MetadataImage, PartitionRegistration};
-use klamm_replica::silence::PeerId;
+use klamm_replica::silence::{PING_TIMEOUT_MS, PeerId};
 use klamm_rpc::TrafficClass;
-use klamm_types::{Alarm, AlarmCode, BrokerId, ResponseTimes, Timestamp};
+use klamm_types::{Alarm, AlarmCode, BrokerId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -23,16 +23,10 @@ use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
 use crate::scan_pause::pause_for;
 
-/// The longest time between two pings of a broker that this one works with.
-const PING_INTERVAL_MS: i64 = 500;
 /// A broker is pinged for this long after the last call to it.
 const CALL_MEMORY_MS: i64 = 60_000;
 /// How often the replicas may learn of a dead link.
 const INFORM_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a ping may take on a short link without losses.
-const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// A link is dead when its pings have failed for this long.
-const DEAD_AFTER_MS: i64 = 1_000;
 /// A dead link raises an alarm when its pings have failed for this long. A broker that has died is fenced by
 /// then.
 const ALARM_AFTER_MS: i64 = 2_000;
@@ -41,9 +35,11 @@ const ERRORS_MAX: usize = 3;
 
 /// A link on which pings fail.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct DeadLink {
+struct FailingLink {
     /// When the first of the failed pings was sent.
     since: Timestamp,
+    /// The last different errors. The one that names the cause, such as a TLS alert, does not arrive each time.
+    errors: Vec<String>,
     /// What the operator is to see, once the link has been dead for long enough.
     alarm: Option<String>,
 }
@@ -51,7 +47,7 @@ struct DeadLink {
 /// What this broker's pings have shown. Clones share it.
 #[derive(Clone, Default, Debug)]
 pub struct PeerLinks {
-    dead: watch::Sender<BTreeMap<BrokerId, DeadLink>>,
+    dead: watch::Sender<BTreeMap<BrokerId, FailingLink>>,
     contacts: Arc<Mutex<Contacts>>,
 }
 
@@ -145,68 +141,31 @@ impl MetadataPublisher for PartnerCounter {
     }
 }
 
-/// What the pings of one broker have shown.
-#[derive(Default, Debug)]
-struct LinkState {
-    last_ping: Option<Timestamp>,
-    is_ping_pending: bool,
-    times: ResponseTimes,
-    failing_since: Option<Timestamp>,
-    /// The last different errors since then. The one that names the cause, such as a TLS alert, does not
-    /// arrive each time.
-    errors: Vec<String>,
-    dead: Option<DeadLink>,
-}
-
-impl LinkState {
-    fn on_response(&mut self, took: Duration) {
-        self.times.note(took);
-        (self.failing_since, self.dead) = (None, None);
-        self.errors.clear();
+impl FailingLink {
+    fn new(since: Timestamp) -> Self {
+        Self { since, errors: Vec::new(), alarm: None }
     }
 
-    fn on_failure(&mut self, sent: Timestamp, now: Timestamp, target: &str, error: String) {
+    fn on_failure(&mut self, now: Timestamp, target: &str, error: String) {
         if !self.errors.contains(&error) {
             self.errors.truncate(ERRORS_MAX - 1);
             self.errors.insert(0, error);
         }
-        let since = *self.failing_since.get_or_insert(sent);
-        let failed_for = now.millis_since(since);
-        let alarm = (failed_for >= ALARM_AFTER_MS)
+        self.alarm = (now.millis_since(self.since) >= ALARM_AFTER_MS)
             .then(|| format!("calls to {target} fail: {}", self.errors.join("; ")));
-        self.dead = (failed_for >= DEAD_AFTER_MS).then_some(DeadLink { since, alarm });
     }
 
-    /// Marks the link dead `DEAD_AFTER_MS` after the first failed ping was sent, without waiting for another
-    /// ping to fail.
-    fn on_time(&mut self, now: Timestamp) {
-        let since = self.failing_since.filter(|since| now.millis_since(*since) >= DEAD_AFTER_MS);
-        self.dead = self.dead.take().or(since.map(|since| DeadLink { since, alarm: None }));
+    /// Whether its pings have failed for as long as one may take. That needs no second failure.
+    fn is_dead(&self, now: Timestamp) -> bool {
+        now.millis_since(self.since) >= PING_TIMEOUT_MS
     }
-
-    fn alarm(&self) -> Option<&str> {
-        self.dead.as_ref()?.alarm.as_deref()
-    }
-}
-
-/// The end of one ping.
-pub(super) enum PingOutcome {
-    Responded {
-        took: Duration,
-        needs_hand_over: bool,
-    },
-    Failed {
-        target: String,
-        error: String,
-    },
-    /// This process was paused meanwhile.
-    Unknown,
 }
 
 /// The links to the brokers that this one watches, shares a partition with, or has recently called.
 pub(super) struct LinkTable {
     brokers: BrokerPeers,
-    links: BTreeMap<PeerId, LinkState>,
+    /// `None` unless the last ping has failed.
+    links: BTreeMap<PeerId, Option<FailingLink>>,
     called_at: BTreeMap<BrokerId, Timestamp>,
 }
 
@@ -215,7 +174,7 @@ impl LinkTable {
         Self { brokers, links: BTreeMap::new(), called_at: BTreeMap::new() }
     }
 
-    /// Publishes the dead links, and returns the brokers whose last ping is too long ago.
+    /// Publishes the dead links, and returns the brokers to ping.
     pub(super) fn tick(&mut self, now: Timestamp, image: &MetadataImage, watched: &[PeerId]) -> Vec<PeerId> {
         let mut contacts = self.brokers.links.contacts.lock();
         self.called_at.extend(std::mem::take(&mut contacts.called).into_iter().map(|broker| (broker, now)));
@@ -230,45 +189,32 @@ impl LinkTable {
             }
         }
         drop(contacts);
-        let mut due = Vec::new();
-        for peer in wanted {
-            let link = self.links.entry(peer).or_default();
-            link.on_time(now);
-            let is_due = link.last_ping.is_none_or(|last| now.millis_since(last) >= PING_INTERVAL_MS);
-            due.extend((is_due && !link.is_ping_pending).then_some(peer));
-        }
-        let dead = self.links.iter().filter_map(|(peer, link)| Some((peer.0, link.dead.clone()?))).collect();
+        wanted.iter().for_each(|peer| _ = self.links.entry(*peer).or_default());
+        let failing = self.links.iter().filter_map(|(peer, link)| Some((peer.0, link.clone()?)));
+        let dead = failing.filter(|(_, link)| link.is_dead(now)).collect();
         self.brokers.links.dead.send_if_modified(|was| std::mem::replace(was, dead) != *was);
-        due
+        Vec::from_iter(wanted)
     }
 
-    /// Returns when to repeat the ping on a new connection, and when to give it up.
-    pub(super) fn on_sent(&mut self, peer: PeerId, now: Timestamp) -> (Duration, Duration) {
-        let link = self.links.entry(peer).or_default();
-        link.last_ping = Some(now);
-        link.is_ping_pending = true;
-        (link.times.hedge_interval(), link.times.patience(PING_TIMEOUT))
+    pub(super) fn on_response(&mut self, peer: PeerId, needs_hand_over: bool) {
+        let Some(link) = self.links.get_mut(&peer) else { return };
+        if link.take().is_some_and(|link| link.alarm.is_some()) {
+            tracing::info!(broker = %peer.0, "broker can be reached again");
+        }
+        let mut contacts = self.brokers.links.contacts.lock();
+        contacts.has_seen_hand_over_need |= needs_hand_over;
+        contacts.without_hand_over.extend((!needs_hand_over).then_some(peer.0));
     }
 
-    pub(super) fn on_outcome(&mut self, peer: PeerId, sent: Timestamp, now: Timestamp, outcome: PingOutcome) {
+    pub(super) fn on_failure(&mut self, peer: PeerId, sent: Timestamp, now: Timestamp, error: String) {
         let Some(link) = self.links.get_mut(&peer) else { return };
         let broker = peer.0;
-        link.is_ping_pending = false;
-        let had_alarm = link.alarm().is_some();
-        match outcome {
-            PingOutcome::Responded { took, needs_hand_over } => {
-                link.on_response(took);
-                let mut contacts = self.brokers.links.contacts.lock();
-                contacts.has_seen_hand_over_need |= needs_hand_over;
-                contacts.without_hand_over.extend((!needs_hand_over).then_some(broker));
-            }
-            PingOutcome::Failed { target, error } => link.on_failure(sent, now, &target, error),
-            PingOutcome::Unknown => {}
-        }
-        match (had_alarm, link.alarm()) {
-            (false, Some(reason)) => tracing::warn!(%broker, reason, "cannot reach an active broker"),
-            (true, None) => tracing::info!(%broker, "broker can be reached again"),
-            _ => {}
+        let link = link.get_or_insert_with(|| FailingLink::new(sent));
+        let had_alarm = link.alarm.is_some();
+        let address = self.brokers.address(broker).map(|at| format!(" at {at}")).unwrap_or_default();
+        link.on_failure(now, &format!("broker {broker}{address}"), error);
+        if let Some(reason) = link.alarm.as_deref().filter(|_| !had_alarm) {
+            tracing::warn!(%broker, reason, "cannot reach an active broker");
         }
     }
 }
@@ -286,7 +232,7 @@ pub(crate) async fn inform_replicas(links: PeerLinks, replicas: Arc<ReplicaManag
         let renewed_at = lease.renewed_at();
         // A broker that the controller does not answer may be the one that is cut off. If it shrank its
         // in-sync sets to itself, no other replica could take over.
-        let counts = |link: &DeadLink| {
+        let counts = |link: &FailingLink| {
             renewed_at >= link.since && now.millis_since(link.since) >= i64::from(timeout_ms)
         };
         let links = dead.borrow_and_update().clone();
@@ -318,30 +264,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_dead_after_a_second_of_failures_and_raises_an_alarm_later() {
-        let mut link = LinkState::default();
-        let fail = |link: &mut LinkState, at| {
-            link.on_failure(Timestamp(at), Timestamp(at), "broker 2", "refused".into());
-        };
-        fail(&mut link, 0);
-        fail(&mut link, 500);
-        assert_eq!(link.dead, None);
-        fail(&mut link, 1_000);
-        assert_eq!(link.dead, Some(DeadLink { since: Timestamp(0), alarm: None }));
-        fail(&mut link, 2_500);
-        assert_eq!(link.alarm(), Some("calls to broker 2 fail: refused"));
-        link.on_response(Duration::ZERO);
-        fail(&mut link, 3_500);
-        assert_eq!(link.dead, None);
-    }
-
-    #[test]
-    fn a_link_dies_in_time_while_the_next_ping_is_pending() {
-        let mut link = LinkState::default();
-        link.on_failure(Timestamp(0), Timestamp(700), "broker 2", "the connection broke".into());
-        link.on_time(Timestamp(999));
-        assert_eq!(link.dead, None);
-        link.on_time(Timestamp(1_000));
-        assert_eq!(link.dead, Some(DeadLink { since: Timestamp(0), alarm: None }));
+    fn a_link_is_dead_a_second_after_the_first_failed_ping_and_raises_an_alarm_later() {
+        let mut link = FailingLink::new(Timestamp(0));
+        link.on_failure(Timestamp(700), "broker 2", "the connection broke".into());
+        assert_eq!([999, 1_000].map(|now| link.is_dead(Timestamp(now))), [false, true]);
+        link.on_failure(Timestamp(1_500), "broker 2", "refused".into());
+        assert_eq!(link.alarm, None);
+        link.on_failure(Timestamp(2_500), "broker 2", "refused".into());
+        assert_eq!(link.alarm.as_deref(), Some("calls to broker 2 fail: refused; the connection broke"));
     }
 }

@@ -27,12 +27,10 @@ use crate::controller::client::ControllerClient;
 use crate::controller::lifecycle::BrokerLifecycle;
 use crate::partition::SessionLease;
 use crate::peers::BrokerPeers;
-use crate::peers::links::{LinkTable, PingOutcome};
+use crate::peers::links::LinkTable;
 
 pub use klamm_replica::silence::Isolation;
 
-/// The time between two ticks if silent brokers are not reported.
-const LINKS_TICK_MS: i64 = 250;
 /// A timeout that is noticed later than this shows that this process was paused.
 const TIMEOUT_SLACK: Duration = Duration::from_millis(200);
 /// The pauses between the reports to a controller. A controller that takes over needs the report
@@ -54,8 +52,6 @@ pub(crate) struct SilenceWatch {
 /// A ping that has ended.
 struct Pinged {
     peer: PeerId,
-    /// Whether the detector has asked for it.
-    is_watch: bool,
     sent: Timestamp,
     took: Duration,
     was_paused: bool,
@@ -71,16 +67,16 @@ struct Calls {
 
 impl SilenceWatch {
     /// Runs until it is dropped. It must share its runtime with the heartbeats, so that it stalls when they
-    /// do. Without `timeout_ms`, it only tracks the links.
+    /// do. Without `timeout_ms`, it only tracks the links and notices a lack of CPU.
     pub(crate) async fn run(self, timeout_ms: Option<u32>) {
-        let mut detector = timeout_ms.map(SilenceDetector::new);
+        let mut detector = SilenceDetector::new(timeout_ms.unwrap_or(0));
         let links = LinkTable::new(self.brokers.clone());
         let mut calls = Calls { links, pings: JoinSet::new(), reports: BTreeMap::new() };
         loop {
             // Responses are collected here, which saves a wake-up for each.
             while let Some(ended) = calls.pings.try_join_next() {
                 match ended {
-                    Ok(pinged) => self.on_pinged(pinged, detector.as_mut(), &mut calls.links),
+                    Ok(pinged) => self.on_pinged(pinged, &mut detector, &mut calls.links),
                     // The panic is passed on, because the peer of a lost ping would never be pinged again.
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     // A ping is cancelled only when the runtime shuts down.
@@ -89,85 +85,64 @@ impl SilenceWatch {
             }
             let applied = self.brokers.metadata.applied_offset();
             let image = self.brokers.metadata.image();
-            let watched = watched(&image, self.brokers.identity.node_id());
+            let me = self.brokers.identity.node_id();
+            let watched = if timeout_ms.is_some() { watched(&image, me) } else { Vec::new() };
             let now = self.clock.now();
-            let next_tick = match &mut detector {
-                Some(detector) => self.tick(detector, now, &watched, &mut calls),
-                None => (!watched.is_empty()).then(|| now.plus_millis(LINKS_TICK_MS)),
-            };
-            for peer in calls.links.tick(now, &image, &watched) {
-                self.send_ping(peer, None, &mut calls);
+            let pinged = calls.links.tick(now, &image, &watched);
+            detector.on_renewed(self.lease.renewed_at());
+            for action in detector.tick(now, &pinged, &watched) {
+                self.carry_out(action, &detector, &mut calls);
             }
-            match next_tick {
+            calls.reports.retain(|peer, _| detector.is_silent(*peer));
+            self.publish(&detector, now);
+            match detector.next_tick() {
                 Some(at) => tokio::time::sleep_until(self.clock.instant(at)).await,
                 None => _ = self.brokers.metadata.applied_past(applied).await,
             }
         }
     }
 
-    /// Returns the time of the next tick.
-    fn tick(
-        &self,
-        detector: &mut SilenceDetector,
-        now: Timestamp,
-        watched: &[PeerId],
-        calls: &mut Calls,
-    ) -> Option<Timestamp> {
-        detector.on_renewed(self.lease.renewed_at());
-        for action in detector.tick(now, watched) {
-            self.carry_out(action, detector, calls);
-        }
-        self.lease.limit(detector.lease_limit());
-        self.publish_own_state(detector);
-        self.lifecycle.set_hears_no_peer(detector.hears_no_peer(now));
-        calls.reports.retain(|peer, _| detector.is_silent(*peer));
-        // If a controller has renewed the lease, then it is the others that are cut off.
-        let isolation = if self.lease.until() <= now { detector.isolation(now) } else { Isolation::None };
-        self.isolation.send_if_modified(|was| std::mem::replace(was, isolation) != isolation);
-        detector.next_tick()
-    }
-
-    /// `of_detector` has the timeouts of a ping that the detector asks for.
-    fn send_ping(&self, peer: PeerId, of_detector: Option<(Duration, Duration)>, calls: &mut Calls) {
+    fn send_ping(&self, peer: PeerId, detector: &SilenceDetector, calls: &mut Calls) {
         let brokers = self.brokers.clone();
         let sent = self.clock.now();
-        let of_link = calls.links.on_sent(peer, sent);
-        let (hedge_interval, timeout) = of_detector.unwrap_or(of_link);
+        let (hedge_interval, timeout) = detector.ping_timeouts(peer);
         calls.pings.spawn(async move {
             let begin = Instant::now();
             let result = ping(&brokers, peer.0, hedge_interval, timeout).await;
             let took = begin.elapsed();
             let was_paused = took > timeout + TIMEOUT_SLACK;
-            Pinged { peer, is_watch: of_detector.is_some(), sent, took, was_paused, result }
+            Pinged { peer, sent, took, was_paused, result }
         });
     }
 
-    fn on_pinged(&self, pinged: Pinged, detector: Option<&mut SilenceDetector>, links: &mut LinkTable) {
-        let Pinged { peer, is_watch, sent, took, was_paused, result } = pinged;
-        let broker = peer.0;
-        let now = self.clock.now();
-        match (detector.filter(|_| is_watch), &result) {
-            (Some(detector), &Ok(pb::PingResponse { silence_timeout_ms, is_busy, .. })) => {
-                if silence_timeout_ms > 0 && !detector.may_report(peer) {
-                    tracing::debug!(%broker, "broker responds to pings; it is reported if it stops");
-                }
+    fn on_pinged(&self, pinged: Pinged, detector: &mut SilenceDetector, links: &mut LinkTable) {
+        let Pinged { peer, sent, took, was_paused, result } = pinged;
+        match result {
+            Ok(pb::PingResponse { silence_timeout_ms, is_busy, needs_hand_over }) => {
+                let was_known = detector.may_report(peer);
                 detector.on_response(peer, PingResponse { silence_timeout_ms, is_busy }, took);
+                if !was_known && detector.may_report(peer) {
+                    tracing::debug!(broker = %peer.0, "broker responds to pings; it is reported if it stops");
+                }
+                links.on_response(peer, needs_hand_over);
             }
-            (Some(detector), Err(_)) => detector.on_error(peer, now),
-            (None, _) => {}
-        }
-        let outcome = match result {
-            _ if was_paused => PingOutcome::Unknown,
-            Ok(response) => PingOutcome::Responded { took, needs_hand_over: response.needs_hand_over },
             Err(error) => {
-                let address = self.brokers.address(broker).map(|at| format!(" at {at}")).unwrap_or_default();
-                PingOutcome::Failed { target: format!("broker {broker}{address}"), error: error.to_string() }
+                let now = self.clock.now();
+                detector.on_error(peer, now);
+                if !was_paused {
+                    links.on_failure(peer, sent, now, error.to_string());
+                }
             }
-        };
-        links.on_outcome(peer, sent, now, outcome);
+        }
     }
 
-    fn publish_own_state(&self, detector: &SilenceDetector) {
+    /// Passes on what the detector knows about this broker itself.
+    fn publish(&self, detector: &SilenceDetector, now: Timestamp) {
+        self.lease.limit(detector.lease_limit());
+        self.lifecycle.set_hears_no_peer(detector.hears_no_peer(now));
+        // If a controller has renewed the lease, then it is the others that are cut off.
+        let isolation = if self.lease.until() <= now { detector.isolation(now) } else { Isolation::None };
+        self.isolation.send_if_modified(|was| std::mem::replace(was, isolation) != isolation);
         let PingResponse { silence_timeout_ms, is_busy } = detector.own_response();
         self.own_response.send_replace(pb::PingResponse {
             silence_timeout_ms,
@@ -186,7 +161,7 @@ impl SilenceWatch {
 
     fn carry_out(&self, action: Action, detector: &SilenceDetector, calls: &mut Calls) {
         match action {
-            Action::Ping(peer) => self.send_ping(peer, Some(detector.ping_timeouts(peer)), calls),
+            Action::Ping(peer) => self.send_ping(peer, detector, calls),
             Action::Suspect((broker, epoch)) => self.brokers.metadata.suspect_silent(broker, epoch),
             Action::Report(peer) => {
                 tracing::warn!(broker = %peer.0, "broker does not respond to pings; reporting it to the controller");

@@ -6,12 +6,18 @@ use std::collections::VecDeque;
 use klamm_types::Timestamp;
 
 /// A tick is late after this time.
-const LATE_MS: i64 = 30;
+pub(super) const LATE_MS: i64 = 30;
 /// This many late ticks within `ONSET_MS` make the process busy. A single pause does not.
 const LATE_TICKS: usize = 3;
 const ONSET_MS: i64 = 2_000;
 /// The process is busy until no tick has been late for this long.
 const CALM_MS: i64 = 5_000;
+/// Timeouts are this many times as long for a busy process.
+const BUSY_FACTOR: i64 = 2;
+
+pub(crate) fn busy_factor(is_busy: bool) -> i64 {
+    if is_busy { BUSY_FACTOR } else { 1 }
+}
 
 #[derive(Default, Debug)]
 pub(super) struct Busyness {

@@ -5,28 +5,24 @@ use std::time::Duration;
 
 use klamm_types::{BrokerEpoch, BrokerId, ResponseTimes, Timestamp};
 
-use super::busyness::Busyness;
+use super::busyness::{Busyness, LATE_MS, busy_factor};
 
-/// The time between two pings of a broker.
+/// The time between two pings of a watched broker.
 const PING_INTERVAL_MS: i64 = 100;
 /// The same while one of the two is busy. With a tenth of a core, pings are much of the work.
 const BUSY_PING_INTERVAL_MS: i64 = 300;
+/// The time between two pings of a broker that is not watched. They only show whether the link works.
+const LINK_PING_INTERVAL_MS: i64 = 500;
 /// The time between two ticks while a ping is late.
 const ALERT_TICK_MS: i64 = 10;
 /// The time between two ticks while it is unclear whether this process is busy.
 const DOUBT_TICK_MS: i64 = 25;
-/// The silence timeout between two brokers is this many times as long while one of them is busy.
-const BUSY_FACTOR: i64 = 2;
 /// How long a ping may take between calm brokers on a short link.
-const PING_TIMEOUT_MS: i64 = 1_000;
+pub const PING_TIMEOUT_MS: i64 = 1_000;
 /// Between busy brokers, a ping is not repeated sooner.
 const BUSY_HEDGE_MS: i64 = 500;
 /// Between busy brokers, only the quickest of this many responses counts as the latency of their link.
 const BUSY_SAMPLES: usize = 6;
-/// A tick that is later than this shows that this process was paused.
-const TICK_SLACK_MS: i64 = 50;
-/// An error that comes within this time was sent by the other host, or by a proxy in front of it.
-const PROMPT_ERROR_MS: i64 = 200;
 /// How long an isolation is [`Isolation::Recent`].
 const RECENT_ISOLATION_MS: i64 = 3_000;
 
@@ -78,7 +74,10 @@ enum Stage {
 
 #[derive(Default, Debug)]
 struct Peer {
-    /// The longer of its silence timeout and ours, when neither is busy; `None` until it has responded with one.
+    /// Only a watched peer can be silent.
+    is_watched: bool,
+    /// The longer of its silence timeout and ours, when neither is busy; `None` until it has responded with one
+    /// while it was watched.
     timeout_ms: Option<i64>,
     last_ping: Option<Timestamp>,
     is_ping_pending: bool,
@@ -88,7 +87,8 @@ struct Peer {
     waiting_since: Option<Timestamp>,
     /// How far short pauses have moved `waiting_since`.
     discounted_ms: i64,
-    last_response: PingResponse,
+    /// According to its last response.
+    is_busy: bool,
     /// Whether the peer or this broker is busy.
     is_either_busy: bool,
     stage: Stage,
@@ -102,7 +102,7 @@ impl Peer {
     fn patience_ms(&self, timeout_ms: i64) -> i64 {
         let patience = self.times.patience(Duration::from_millis(timeout_ms.unsigned_abs()));
         let patience_ms = i64::try_from(patience.as_millis()).unwrap_or(i64::MAX);
-        if self.is_either_busy { patience_ms.max(timeout_ms * BUSY_FACTOR) } else { patience_ms }
+        patience_ms.max(timeout_ms * busy_factor(self.is_either_busy))
     }
 
     fn stage_at(&self, now: Timestamp) -> Stage {
@@ -119,7 +119,7 @@ impl Peer {
 }
 
 /// The rules by which one broker judges its peers and itself.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub struct SilenceDetector {
     timeout_ms: i64,
     peers: BTreeMap<PeerId, Peer>,
@@ -134,32 +134,27 @@ pub struct SilenceDetector {
 }
 
 impl SilenceDetector {
+    /// With a `timeout_ms` of 0, this broker is not reported, and must watch no other.
     pub fn new(timeout_ms: u32) -> Self {
-        let timeout_ms = i64::from(timeout_ms);
-        Self {
-            timeout_ms,
-            peers: BTreeMap::new(),
-            ticks: None,
-            isolated_since: None,
-            renewed_at: None,
-            interrupted_at: None,
-            busyness: Busyness::default(),
-        }
+        Self { timeout_ms: timeout_ms.into(), ..Self::default() }
     }
 
-    /// Watches exactly `watched` from now on. Must be called again at [`next_tick`](Self::next_tick).
-    pub fn tick(&mut self, now: Timestamp, watched: &[PeerId]) -> Vec<Action> {
+    /// Pings exactly `pinged` from now on, and watches those that are also in `watched`. Must be called again at
+    /// [`next_tick`](Self::next_tick).
+    pub fn tick(&mut self, now: Timestamp, pinged: &[PeerId], watched: &[PeerId]) -> Vec<Action> {
         let mut actions = Vec::from_iter(self.discount_own_pause(now));
-        self.peers.retain(|id, _| watched.contains(id));
+        self.peers.retain(|id, peer| pinged.contains(id) && peer.is_watched == watched.contains(id));
         self.discount_own_isolation(now);
         let mut next =
             now.plus_millis(if self.busyness.is_in_doubt(now) { DOUBT_TICK_MS } else { PING_INTERVAL_MS });
-        for &id in watched {
+        for &id in pinged {
             let peer = self.peers.entry(id).or_default();
-            peer.is_either_busy = peer.last_response.is_busy || self.busyness.since().is_some();
+            peer.is_watched = watched.contains(&id);
+            peer.is_either_busy = peer.is_busy || self.busyness.since().is_some();
             let interval_ms = match peer.stage {
                 // A peer that is back just before the timeout must get a ping in time.
                 Stage::Suspected => ALERT_TICK_MS,
+                _ if !peer.is_watched => LINK_PING_INTERVAL_MS,
                 _ if peer.is_either_busy => BUSY_PING_INTERVAL_MS,
                 _ => PING_INTERVAL_MS,
             };
@@ -192,13 +187,13 @@ impl SilenceDetector {
 
     /// Silent peers alone do not end the lease. As long as a controller keeps renewing it, no other broker leads.
     fn check_isolation(&mut self, now: Timestamp) -> Option<Action> {
-        if self.peers.is_empty() || self.peers.values().any(|peer| peer.stage < Stage::Silent) {
+        if !self.all_watched(|peer| peer.stage == Stage::Silent) {
             (self.isolated_since, self.interrupted_at) = (None, None);
             return None;
         }
         self.isolated_since.get_or_insert(now);
         // A controller that is cut off together with this broker renews leases for two thirds of the timeout.
-        let recent_ms = self.peers.values().map(|peer| peer.patience_ms(self.timeout_ms)).min()? / 3;
+        let recent_ms = self.watched().map(|peer| peer.patience_ms(self.timeout_ms)).min()? / 3;
         let is_renewed = self.renewed_at.is_some_and(|at| now.millis_since(at) < recent_ms);
         if is_renewed || self.interrupted_at > self.renewed_at {
             return None;
@@ -214,7 +209,7 @@ impl SilenceDetector {
         let paused = self.lease_limit().filter(|limit| now >= *limit).map(|since| Action::Paused { since });
         self.busyness.on_tick(now, late);
         let short_ms = self.timeout_ms * 2 / 3;
-        for peer in self.peers.values_mut().filter(|_| late > TICK_SLACK_MS) {
+        for peer in self.peers.values_mut().filter(|_| late > LATE_MS) {
             let Some(since) = &mut peer.waiting_since else { continue };
             let discount = if late > short_ms { late } else { late.min(short_ms - peer.discounted_ms) };
             peer.discounted_ms = short_ms.min(peer.discounted_ms + discount);
@@ -226,11 +221,20 @@ impl SilenceDetector {
     /// When an isolation ends, the connections come back one by one. So the timeout starts again for each
     /// peer that is still silent.
     fn discount_own_isolation(&mut self, now: Timestamp) {
-        if self.isolated_since.is_some() && self.peers.values().any(|peer| peer.stage < Stage::Silent) {
+        if self.isolated_since.is_some() && self.watched().any(|peer| peer.stage < Stage::Silent) {
             for peer in self.peers.values_mut().filter(|peer| peer.stage == Stage::Silent) {
                 (peer.waiting_since, peer.stage) = (Some(now), Stage::Responsive);
             }
         }
+    }
+
+    fn watched(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.values().filter(|peer| peer.is_watched)
+    }
+
+    /// Whether there are watched peers, and `test` holds for all of them.
+    fn all_watched(&self, test: impl Fn(&Peer) -> bool) -> bool {
+        self.watched().next().is_some() && self.watched().all(test)
     }
 
     /// `None` if there are no peers.
@@ -240,18 +244,18 @@ impl SilenceDetector {
 
     /// The earliest time at which peers could report this broker, if it stood still from the last tick on.
     pub fn lease_limit(&self) -> Option<Timestamp> {
-        let (last, _) = self.ticks?;
+        let (last, _) = self.ticks.filter(|_| self.watched().next().is_some())?;
         // The peers must have had the time to learn of the longer timeout.
         let is_known_busy =
             self.busyness.since().is_some_and(|since| last.millis_since(since) >= self.timeout_ms);
-        Some(last.plus_millis(self.timeout_ms * factor(is_known_busy)))
+        Some(last.plus_millis(self.timeout_ms * busy_factor(is_known_busy)))
     }
 
     /// What this broker responds to pings until the next tick.
     pub fn own_response(&self) -> PingResponse {
         let is_busy = self.busyness.since().is_some();
         PingResponse {
-            silence_timeout_ms: u32::try_from(self.timeout_ms * factor(is_busy)).unwrap_or(u32::MAX),
+            silence_timeout_ms: u32::try_from(self.timeout_ms * busy_factor(is_busy)).unwrap_or(u32::MAX),
             is_busy,
         }
     }
@@ -266,7 +270,9 @@ impl SilenceDetector {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let is_either_busy = response.is_busy || self.busyness.since().is_some();
         // A response after the timeout shows a pause or a cut, and says nothing about the link's latency.
-        if took.as_millis() < peer.patience_ms(self.timeout_ms).unsigned_abs().into() {
+        if took.as_millis()
+            < peer.patience_ms(peer.timeout_ms.unwrap_or(PING_TIMEOUT_MS)).unsigned_abs().into()
+        {
             peer.samples.push(took);
         }
         if (!is_either_busy || peer.samples.len() >= BUSY_SAMPLES)
@@ -274,11 +280,12 @@ impl SilenceDetector {
         {
             peer.times.note(quickest);
         }
-        let its_timeout_ms = i64::from(response.silence_timeout_ms) / factor(response.is_busy);
+        let its_timeout_ms = i64::from(response.silence_timeout_ms) / busy_factor(response.is_busy);
         *peer = Peer {
-            timeout_ms: (its_timeout_ms > 0).then(|| self.timeout_ms.max(its_timeout_ms)),
+            timeout_ms: (peer.is_watched && its_timeout_ms > 0).then(|| self.timeout_ms.max(its_timeout_ms)),
             last_ping: peer.last_ping,
-            last_response: response,
+            is_watched: peer.is_watched,
+            is_busy: response.is_busy,
             is_either_busy,
             times: std::mem::take(&mut peer.times),
             samples: std::mem::take(&mut peer.samples),
@@ -298,12 +305,14 @@ impl SilenceDetector {
     /// A ping has failed. Behind a proxy, errors are the only sign of a crash, so they count as silence. But prompt
     /// errors from all peers do not: this broker's network works, and they may share one proxy.
     pub fn on_error(&mut self, id: PeerId, now: Timestamp) {
-        let responds = |peer: &Peer| !peer.has_failed && peer.stage == Stage::Responsive;
+        let responds = |peer: &Peer| peer.is_watched && !peer.has_failed && peer.stage == Stage::Responsive;
         let hears_another = self.peers.iter().any(|(other, peer)| *other != id && responds(peer));
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_ping_pending = false;
         peer.has_failed = true;
-        if !hears_another && peer.last_ping.is_some_and(|sent| now.millis_since(sent) < PROMPT_ERROR_MS) {
+        // An error that needed no retransmission was sent by the other host, or by a proxy in front of it.
+        let prompt_ms = i64::try_from(peer.times.hedge_interval().as_millis()).unwrap_or(i64::MAX);
+        if !hears_another && peer.last_ping.is_some_and(|sent| now.millis_since(sent) < prompt_ms) {
             (peer.waiting_since, peer.stage) = (None, Stage::Responsive);
         }
     }
@@ -318,14 +327,13 @@ impl SilenceDetector {
         self.peers.get(&id).is_some_and(|peer| peer.stage == Stage::Silent)
     }
 
-    /// Whether there are peers, and all have left a ping without a response for a third of the timeout. That
+    /// Whether there are watched peers, and all have left a ping without a response for a third of the timeout. That
     /// is early enough to get a heartbeat through a connection that receives no acknowledgements any more.
     pub fn hears_no_peer(&self, now: Timestamp) -> bool {
-        let is_late = |peer: &Peer| {
+        self.all_watched(|peer| {
             let waiting = peer.timeout_ms.and(peer.waiting_since);
             waiting.is_some_and(|since| now.millis_since(since) >= peer.patience_ms(self.timeout_ms) / 3)
-        };
-        !self.peers.is_empty() && self.peers.values().all(is_late)
+        })
     }
 
     pub fn isolation(&self, now: Timestamp) -> Isolation {
@@ -335,10 +343,6 @@ impl SilenceDetector {
             Some(_) => Isolation::Lasting,
         }
     }
-}
-
-fn factor(is_busy: bool) -> i64 {
-    if is_busy { BUSY_FACTOR } else { 1 }
 }
 
 #[cfg(test)]

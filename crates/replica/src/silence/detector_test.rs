@@ -26,7 +26,7 @@ impl Watch {
         let mut seen = Vec::new();
         while self.now.0 < end {
             responsive.iter().for_each(|peer| self.detector.on_response(*peer, calm(600), Duration::ZERO));
-            for action in self.detector.tick(self.now, &[TWO, THREE]) {
+            for action in self.detector.tick(self.now, &[TWO, THREE], &[TWO, THREE]) {
                 match action {
                     Action::Ping(peer) if responsive.contains(&peer) => {
                         self.detector.on_response(peer, calm(600), Duration::ZERO);
@@ -110,7 +110,7 @@ fn errors_are_silence_only_while_another_peer_responds() {
 fn a_proxy_that_is_back_just_before_the_timeout_causes_no_report() {
     let mut watch = Watch::new();
     while watch.now.0 < 3_000 {
-        for action in watch.detector.tick(watch.now, &[TWO, THREE]) {
+        for action in watch.detector.tick(watch.now, &[TWO, THREE], &[TWO, THREE]) {
             match action {
                 Action::Ping(TWO) if watch.now.0 < 1_580 => watch.detector.on_error(TWO, watch.now),
                 Action::Ping(peer) => watch.detector.on_response(peer, calm(600), Duration::ZERO),
@@ -136,9 +136,9 @@ fn only_a_peer_that_has_agreed_is_reported_and_not_before_its_own_timeout() {
 #[test]
 fn a_broker_without_peers_needs_no_ticks_and_no_limit() {
     let mut watch = Watch::new();
-    assert_eq!(watch.detector.tick(watch.now, &[]), []);
+    assert_eq!(watch.detector.tick(watch.now, &[], &[]), []);
     assert_eq!((watch.detector.next_tick(), watch.detector.lease_limit()), (None, None));
-    assert_eq!(watch.detector.tick(Timestamp(60_000), &[TWO]), [Action::Ping(TWO)]);
+    assert_eq!(watch.detector.tick(Timestamp(60_000), &[TWO], &[TWO]), [Action::Ping(TWO)]);
 }
 
 #[test]
@@ -199,4 +199,50 @@ fn a_busy_broker_announces_its_longer_timeout_before_it_relies_on_it() {
     assert_eq!([90, 90, 90].map(&mut tick), [(600, 600), (600, 600), (1_200, 600)]);
     assert_eq!([300, 300, 1_000].map(&mut tick), [(1_200, 600), (1_200, 1_200), (1_200, 1_200)]);
     assert_eq!([0; 120].map(&mut tick).last(), Some(&(600, 600)));
+}
+
+/// The times of the pings of `THREE`, which responds only to the first, if each tick is `late_ms` late. Nothing else may happen.
+fn pings_of_unwatched(detector: &mut SilenceDetector, watched: &[PeerId], late_ms: i64) -> Vec<i64> {
+    let mut now = Timestamp(0);
+    let mut times = Vec::new();
+    while now.0 < 2_000 {
+        for action in detector.tick(now, &[TWO, THREE], watched) {
+            match action {
+                Action::Ping(THREE) if times.is_empty() => {
+                    detector.on_response(THREE, calm(600), Duration::ZERO)
+                }
+                Action::Ping(THREE) => detector.on_error(THREE, now),
+                Action::Ping(TWO) => detector.on_response(TWO, calm(600), Duration::ZERO),
+                other => panic!("{other:?}"),
+            }
+            times.extend((action == Action::Ping(THREE)).then_some(now.0));
+        }
+        now = detector.next_tick().unwrap().plus_millis(late_ms);
+    }
+    times
+}
+
+#[test]
+fn a_peer_that_is_not_watched_gets_few_pings_and_is_never_reported() {
+    let mut detector = SilenceDetector::new(600);
+    assert_eq!(pings_of_unwatched(&mut detector, &[TWO], 0), [0, 500, 1_000, 1_500]);
+    assert!(detector.may_report(TWO) && !detector.may_report(THREE));
+}
+
+#[test]
+fn a_peer_that_is_not_watched_does_not_prevent_an_isolation() {
+    let mut detector = Watch::new().detector;
+    let mut actions = Vec::new();
+    while let Some(now) = detector.next_tick().filter(|now| now.0 <= 1_600) {
+        actions = detector.tick(now, &[TWO, THREE], &[TWO]);
+    }
+    assert_eq!(actions, [Action::Report(TWO), Action::Isolated]);
+}
+
+#[test]
+fn without_a_timeout_a_broker_keeps_its_lease_and_still_notices_that_it_is_busy() {
+    let mut detector = SilenceDetector::new(0);
+    assert_eq!(pings_of_unwatched(&mut detector, &[], 90).len(), 4);
+    assert_eq!(detector.own_response(), PingResponse { silence_timeout_ms: 0, is_busy: true });
+    assert_eq!(detector.lease_limit(), None);
 }

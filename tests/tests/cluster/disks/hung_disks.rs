@@ -24,7 +24,7 @@ use crate::cluster::{SECOND, broker, create, create_with, follower, three};
 
 /// A hang timeout with a probation of 12 s.
 const SHORT: &str = "600";
-/// With this one, a sync of a sound disk on a busy machine does not look like a standstill of the broker.
+/// With this one, a healthy disk on a busy machine does not look hung.
 const MEDIUM: &str = "1500";
 const DEFAULT: &str = "3000";
 
@@ -36,8 +36,8 @@ enum Fault {
     SlowSyncs(Duration),
 }
 
-/// Slow for the default timeout, with which a median sync must take more than 250 ms.
-const SLOW_BY_DEFAULT: Fault = Fault::SlowSyncs(Duration::from_millis(400));
+/// Slow for the default timeout, with which a median sync must take more than 1 s.
+const SLOW_BY_DEFAULT: Fault = Fault::SlowSyncs(Duration::from_millis(1_300));
 
 /// The fields are dropped in this order.
 struct Disks {
@@ -222,7 +222,7 @@ async fn a_disk_with_slow_syncs_is_demoted() {
     let Some(disks) = Disks::new("a_disk_with_slow_syncs_is_demoted") else { return };
     let mut cluster = disks.start("", SHORT).await;
     let hurt = follower(&cluster).await;
-    survive(&mut cluster, &disks, Fault::SlowSyncs(SECOND / 5), hurt).await;
+    survive(&mut cluster, &disks, Fault::SlowSyncs(SECOND * 2 / 5), hurt).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -63,14 +62,14 @@ impl Links {
     pub(super) fn start_disk_watch(
         &self,
         options: &BrokerOptions,
-        lifecycle: &BrokerLifecycle,
+        service: &ReplicaService,
         tasks: &mut JoinSet<()>,
     ) {
         let watch = DiskWatch {
             replicas: Arc::clone(&self.replicas),
             brokers: self.peers(options),
-            lifecycle: lifecycle.clone(),
-            data: Handle::current(),
+            hang_timeout_ms: options.config.disk_hang_timeout_ms,
+            own_response: service.ping_response().subscribe(),
         };
         tasks.spawn_on(essential("the disk watch", watch.run()), &options.control);
     }

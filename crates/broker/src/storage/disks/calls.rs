@@ -1,7 +1,6 @@
 //! The writes and syncs that are in progress on one disk.
 
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use klamm_replica::DiskSample;
@@ -18,10 +17,8 @@ enum CallKind {
 /// The calls in progress on one disk. The lock is never held during a call, so samples do not wait for the
 /// disk.
 #[derive(Debug, Default)]
-pub(super) struct DiskCalls {
+pub(in crate::storage) struct DiskCalls {
     state: Mutex<State>,
-    /// Since the last sample.
-    written_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -51,11 +48,6 @@ impl DiskCalls {
         call()
     }
 
-    /// A [write](Self::write) that returns how many bytes it has written.
-    pub(super) fn write_bytes(&self, call: impl FnOnce() -> io::Result<usize>) -> io::Result<usize> {
-        self.write(call).inspect(|bytes| _ = self.written_bytes.fetch_add(*bytes as u64, Ordering::Relaxed))
-    }
-
     pub(super) fn sync(&self, call: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let _pending = self.begin(CallKind::Sync);
         let begun = Instant::now();
@@ -73,8 +65,8 @@ impl DiskCalls {
         Pending(self, call)
     }
 
-    /// Takes a sample. Also returns how many samples have seen the oldest write.
-    pub(super) fn sample(&self) -> (DiskSample, u64) {
+    /// Takes a sample, in which the process `is_busy` or not.
+    pub(in crate::storage) fn sample(&self, is_busy: bool) -> DiskSample {
         let mut state = self.state.lock();
         state.samples += 1;
         let (count, total) = std::mem::take(&mut state.syncs);
@@ -85,7 +77,6 @@ impl DiskCalls {
         };
         let oldest_write = oldest(CallKind::Write);
         let oldest_call = oldest_write.max(oldest(CallKind::Sync));
-        let written_bytes = self.written_bytes.swap(0, Ordering::Relaxed);
-        (DiskSample { oldest_call, sync_micros, written_bytes }, oldest_write)
+        DiskSample { oldest_call, oldest_write, sync_micros, is_busy }
     }
 }

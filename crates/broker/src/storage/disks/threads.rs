@@ -1,12 +1,9 @@
 //! The threads that write to one of several disks, so that no others are blocked when it hangs.
 
-use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::io;
 use std::time::Duration;
-use std::{fmt, io};
 
-use parking_lot::{Condvar, Mutex};
+use tokio::runtime::{Builder, Runtime};
 
 use crate::blocking::block_in_place;
 
@@ -17,66 +14,30 @@ const WAIT_STEP: Duration = Duration::from_millis(20);
 /// A wait lasts at least this many steps: a thread that only waits for the processor is not stuck.
 const WAIT_STEPS_MIN: usize = 12;
 
-type Job = Box<dyn FnOnce() + Send>;
-
-/// Runs jobs, beginning them in order. The threads end after it is dropped. They are not joined, since they
-/// may be stuck.
-pub(crate) struct DiskThreads(Arc<Queue>);
-
-#[derive(Default)]
-struct Queue {
-    state: Mutex<State>,
-    wake: Condvar,
-}
-
-#[derive(Default)]
-struct State {
-    jobs: VecDeque<Job>,
-    is_closed: bool,
-}
-
-impl fmt::Debug for DiskThreads {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("DiskThreads")
-    }
-}
+/// Runs jobs, beginning them in order, on the blocking threads of a runtime that has no other use. A job may panic: it is
+/// a step of one partition, which then rejects all requests.
+#[derive(Debug)]
+pub(crate) struct DiskThreads(Option<Runtime>);
 
 impl DiskThreads {
     pub(super) fn start() -> io::Result<Self> {
-        let threads = Self(Arc::default());
         let cores = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
-        for _ in 0..cores.clamp(THREADS.0, THREADS.1) {
-            let queue = Arc::clone(&threads.0);
-            std::thread::Builder::new().name("klamm-disk".to_owned()).spawn(move || queue.run())?;
-        }
-        Ok(threads)
+        let mut builder = Builder::new_current_thread();
+        builder.thread_name("klamm-disk").on_thread_start(klamm_os::reset_thread_priority);
+        Ok(Self(Some(builder.max_blocking_threads(cores.clamp(THREADS.0, THREADS.1)).build()?)))
     }
 
     pub(crate) fn spawn(&self, job: impl FnOnce() + Send + 'static) {
-        self.0.state.lock().jobs.push_back(Box::new(job));
-        self.0.wake.notify_one();
+        self.0.as_ref().expect("only the drop takes the runtime").spawn_blocking(job);
     }
 }
 
 impl Drop for DiskThreads {
+    /// The threads are not joined, since they may be stuck.
     fn drop(&mut self) {
-        self.0.state.lock().is_closed = true;
-        self.0.wake.notify_all();
-    }
-}
-
-impl Queue {
-    fn run(&self) {
-        while let Some(job) = self.next() {
-            // A job is a step of one partition, which rejects all requests after a panic.
-            drop(catch_unwind(AssertUnwindSafe(job)));
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
         }
-    }
-
-    fn next(&self) -> Option<Job> {
-        let mut state = self.state.lock();
-        self.wake.wait_while(&mut state, |state| state.jobs.is_empty() && !state.is_closed);
-        state.jobs.pop_front()
     }
 }
 
@@ -96,4 +57,23 @@ pub(crate) fn wait_unless<T>(
             attempt(WAIT_STEP)
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn neither_a_stuck_job_nor_a_panic_stops_other_jobs_or_the_drop() {
+        let threads = DiskThreads::start().unwrap();
+        let (_thaw, frozen) = mpsc::channel::<()>();
+        threads.spawn(move || _ = frozen.recv());
+        (0..THREADS.1).for_each(|_| threads.spawn(|| std::panic::resume_unwind(Box::new(()))));
+        let (sender, done) = mpsc::channel();
+        threads.spawn(move || sender.send(()).unwrap());
+        assert_eq!(done.recv_timeout(Duration::from_secs(60)), Ok(()));
+        drop(threads);
+    }
 }

@@ -113,11 +113,11 @@ impl LogFile for TimedFile {
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize> {
-        self.calls.write_bytes(|| self.inner.write_at(bytes, position))
+        self.calls.write(|| self.inner.write_at(bytes, position))
     }
 
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.calls.write_bytes(|| self.inner.write_vectored_at(parts, position))
+        self.calls.write(|| self.inner.write_vectored_at(parts, position))
     }
 
     fn preallocate(&self, range: Range<u64>) {

@@ -131,7 +131,7 @@ impl Broker {
             is_active: broker.is_active(),
         });
         self.watched = watched_by(self.id, members);
-        for action in self.detector.tick(now, &self.watched) {
+        for action in self.detector.tick(now, &self.watched, &self.watched) {
             match action {
                 Action::Ping(peer) => {
                     self.pings.insert(peer, now);

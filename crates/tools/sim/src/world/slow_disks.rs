@@ -1,7 +1,7 @@
 //! Simulates disks that hang or are slow, and lets the real `DiskMonitor` judge them.
 
 use klamm_control::{OfflineReplica, OfflineReport};
-use klamm_replica::{DiskHealth, DiskMonitor, DiskSample, PeerDisks};
+use klamm_replica::{DiskHealth, DiskMonitor, DiskSample};
 use klamm_types::{BrokerId, PartitionId};
 
 use super::{Happening, World};
@@ -57,7 +57,7 @@ impl Syncs {
         monitor.on_sample(DiskSample {
             oldest_call,
             sync_micros: total.checked_div(count),
-            written_bytes: 0,
+            ..DiskSample::default()
         });
         monitor
     }
@@ -123,9 +123,7 @@ pub(super) fn sample_disks(world: &mut World) {
             world.broker_mut(id).syncs.probe_ends_us = now_us + takes_us;
         }
         if wants_comparison {
-            let disks = |sync_micros| PeerDisks { sync_micros, carried_rate: Some(0) };
-            let peers: Vec<_> =
-                peer_latencies(world, id).into_iter().map(|micros| micros.map(disks)).collect();
+            let peers = peer_latencies(world, id);
             world.broker_mut(id).syncs.monitor.iter_mut().for_each(|(_, own)| own.on_peer_latencies(&peers));
         }
         act_on_health(world, id);
@@ -148,7 +146,7 @@ fn peer_latencies(world: &mut World, id: BrokerId) -> Vec<Option<u64>> {
             return None;
         }
         let probe_us = begin_sync(world, peer);
-        Some(world.broker(peer).syncs.monitor.as_ref()?.1.latency_micros().max(probe_us))
+        Some(world.broker(peer).syncs.monitor.as_ref()?.1.state().latency_micros.max(probe_us))
     };
     peers.map(|peer| peer.id).map(latency).collect()
 }
@@ -280,7 +278,7 @@ mod tests {
 
     #[test]
     fn acknowledgements_are_fast_again_within_fifteen_seconds_of_a_slow_disk() {
-        for (seed, by_us) in [(0, 600_000), (2, 2_000_000)] {
+        for (seed, by_us) in [(0, 1_200_000), (2, 2_000_000)] {
             let mut world = calm_world(seed);
             slow_down_disk(&mut world, BrokerId(2), 40 * SECOND_US, by_us);
             let stalled_us = run(&mut world, 40 * SECOND_US);
@@ -288,6 +286,18 @@ mod tests {
             assert_eq!((demoted(&world), in_sync(&world)), (vec![BrokerId(2)], vec![2; 3]));
             world.finish();
         }
+    }
+
+    #[test]
+    fn a_saturated_disk_beside_idle_ones_is_not_demoted_until_it_hangs() {
+        let id = BrokerId(2);
+        let mut world = calm_world(0);
+        slow_down_disk(&mut world, id, 40 * SECOND_US, 600_000);
+        run(&mut world, 30 * SECOND_US);
+        assert_eq!((demoted(&world), in_sync(&world)), (vec![], vec![3; 3]));
+        hang_disk(&mut world, id, 20 * SECOND_US);
+        run(&mut world, 4 * SECOND_US);
+        assert_eq!(demoted(&world), [id]);
     }
 
     #[test]
