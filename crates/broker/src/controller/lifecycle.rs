@@ -105,9 +105,7 @@ pub struct LifecycleOptions {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 struct RequestedTransitions {
     fence: bool,
-    /// Another reason for a fence: a hung disk blocks the broker.
-    is_blocked: bool,
-    /// A third reason: its threads make no progress.
+    /// Another reason for a fence: its threads make no progress, or a hung disk blocks them.
     is_hung: bool,
     shutdown: bool,
     /// Asks not to be unfenced, and not to be protected from the reports of other brokers.
@@ -208,13 +206,6 @@ impl BrokerLifecycle {
         self.shared.set_wants_fence(fence);
     }
 
-    /// Sets whether the broker should be fenced because a hung disk blocks it.
-    pub(crate) fn set_blocked(&self, value: bool) {
-        self.shared
-            .requested
-            .send_if_modified(|requested| std::mem::replace(&mut requested.is_blocked, value) != value);
-    }
-
     /// Sets whether the broker should be fenced because it makes no progress.
     pub fn set_hung(&self, value: bool) {
         self.shared
@@ -222,7 +213,7 @@ impl BrokerLifecycle {
             .send_if_modified(|requested| std::mem::replace(&mut requested.is_hung, value) != value);
     }
 
-    /// Whether the broker is fenced, and is blocked or hung. Its clients must then be disconnected. Before the fence,
+    /// Whether the broker is fenced, and is hung. Its clients must then be disconnected. Before the fence,
     /// they would find no new leaders.
     pub(crate) fn fenced_for_standstill(&self) -> watch::Receiver<bool> {
         self.shared.is_fenced_for_standstill.subscribe()
@@ -296,8 +287,7 @@ impl Shared {
     }
 
     fn set(&self, phase: BrokerPhase, epoch: BrokerEpoch) {
-        let RequestedTransitions { is_blocked, is_hung, .. } = *self.requested.borrow();
-        let is_fenced = phase == BrokerPhase::Fenced && (is_blocked || is_hung);
+        let is_fenced = phase == BrokerPhase::Fenced && self.requested.borrow().is_hung;
         self.is_fenced_for_standstill.send_if_modified(|was| std::mem::replace(was, is_fenced) != is_fenced);
         self.state.send_if_modified(|state| {
             let new = BrokerState { phase, epoch };

@@ -4,7 +4,6 @@ const WELL: HeartbeatResponse =
     HeartbeatResponse { fenced: false, may_shut_down: false, session_timeout_ms: 3_000 };
 const CALM: RequestedTransitions = RequestedTransitions {
     fence: false,
-    is_blocked: false,
     is_hung: false,
     is_busy: false,
     shutdown: false,

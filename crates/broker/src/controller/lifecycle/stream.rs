@@ -170,7 +170,7 @@ impl<'a> SessionStreams<'a> {
             caller: Some(caller),
             broker_epoch: self.epoch,
             applied_offset: applied.0,
-            want_fence: requested.fence || requested.is_blocked || requested.is_hung,
+            want_fence: requested.fence || requested.is_hung,
             want_shutdown: requested.shutdown,
             sequence,
             hears_no_peer: requested.hears_no_peer,
