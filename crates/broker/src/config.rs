@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use klamm_metadata::BrokerFile;
+use klamm_schedule::Rating;
 use klamm_tier::TierConfig;
 use klamm_types::BrokerId;
 
@@ -29,8 +30,10 @@ pub struct BrokerConfig {
     pub recovery_threads_per_dir: usize,
     /// How many logs of one directory are flushed at once, from 1.
     pub flush_threads_per_dir: usize,
-    /// How far appends may run ahead of each disk before their producers are slowed down.
+    /// The most that producers may be ahead of each disk, however fast that is.
     pub disk_backlog_bytes: u64,
+    /// `klamm.disk.bytes.per.second` and `klamm.disk.iops`.
+    pub disk_rating: Rating,
     /// How many files of logs may be open.
     pub open_files_max: usize,
     /// The memory for records on their way to and from all other brokers, in bytes. Each of these brokers takes
@@ -65,6 +68,7 @@ impl BrokerConfig {
             recovery_threads_per_dir: 2,
             flush_threads_per_dir: 16,
             disk_backlog_bytes: 1 << 30,
+            disk_rating: Rating::default(),
             open_files_max: 8192,
             replication_buffer_bytes: None,
             request_bytes_max: u32::MAX,

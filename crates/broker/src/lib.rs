@@ -50,6 +50,7 @@ pub use broker::{Broker, BrokerFailure, BrokerOptions, BrokerStartError, Shutdow
 pub use clock::Clock;
 pub use config::BrokerConfig;
 pub use klamm_rpc::{Deadline, RpcError};
+pub use klamm_schedule::Rating;
 pub use metrics::BrokerMetrics;
 pub use partition::PartitionHandle;
 pub use peers::silence::Isolation;
@@ -57,6 +58,6 @@ pub use replica_manager::{PartitionUnavailable, ReplicaManager};
 pub use replication::fetcher::{FetcherConfig, MetadataPeers, Peers, ReplicaFetchers};
 pub use replication::service::{HostedPartitions, ReplicaService};
 pub use storage::cleaner::{CleanerConfig, CleanerGauges, LogCleaner};
-pub use storage::disks::Disk;
+pub use storage::disks::{Disk, DiskTurn};
 pub use storage::log_dirs::{LogDirStatus, LogDirs, RecoveryVerdict};
 pub use storage::moves::{DirMoves, FutureReplica, MoveGauges, MoveRefused};

@@ -15,13 +15,13 @@
 //! - After a panic in a step, the partition rejects all requests, since its state may be inconsistent.
 
 mod append;
-mod catch_up;
 mod deletion;
 mod describe;
 mod disk_load;
 mod disks;
 mod effects;
 mod errors;
+mod fetch_turn;
 mod follower_selection;
 mod held_ack;
 mod inputs;
@@ -54,15 +54,14 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use klamm_log::{FlushListener, FlushQueue, Log};
 use klamm_replica::{
-    CatchUp, DeletionId, Durability, Event, FetchGate, Input, LogPosition, LogPositionError, Replica,
-    ReplicaConfig,
+    DeletionId, Durability, Event, FetchGate, Input, LogPosition, LogPositionError, Replica, ReplicaConfig,
 };
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
 use crate::metrics::BrokerMetrics;
-use crate::storage::disks::{CatchUpPermit, Disk};
+use crate::storage::disks::Disk;
 
 pub use append::{AppendOptions, Appended, FirstSequence, PendingAppend};
 pub use deletion::PendingDeletion;
@@ -142,8 +141,7 @@ struct Shared {
 struct State {
     replica: Replica,
     fetch_gate: FetchGate,
-    catch_up: CatchUp<CatchUpPermit>,
-    turn: Option<catch_up::Turn>,
+    turn: Option<fetch_turn::FetchTurn>,
     deletions: BTreeMap<DeletionId, deletion::Waiting>,
     /// The last id given to an append, deletion or follower fetch.
     last_id: u64,
@@ -215,7 +213,6 @@ impl PartitionHandle {
             lock: PartitionLock::new(State {
                 replica,
                 fetch_gate: FetchGate::default(),
-                catch_up: CatchUp::default(),
                 turn: None,
                 deletions: BTreeMap::new(),
                 last_id: 0,
@@ -309,10 +306,8 @@ impl PartitionHandle {
 
     /// Sends the fetches that may go now, sets the timer, and releases the lock.
     fn leave(&self, mut state: Entered<'_>) {
-        self.release_permits(&mut state);
         self.release_fetches(&mut state);
-        let wakeups = [state.replica.next_wakeup(state.ticked_at), state.catch_up.next_expiry()];
-        if let Some(at) = wakeups.into_iter().flatten().min()
+        if let Some(at) = state.replica.next_wakeup(state.ticked_at)
             && state.wakeup.is_none_or(|set| at < set)
             && !state.closed
         {

@@ -355,8 +355,7 @@ impl Connection {
         match ready {
             ReadReady::Readable(readable) => {
                 readable?;
-                let is_busy =
-                    || self.client.contention().is_crowded || self.server.write_window.has_waiters();
+                let is_busy = || self.client.contention().is_crowded || self.server.has_waiting_writes();
                 match self.reader.acquire(self.client.path(), is_busy).map(Acquire::try_now).transpose() {
                     Ok(permit) => self.read(permit),
                     Err(waiting) => {
@@ -370,7 +369,7 @@ impl Connection {
                 self.client.on_waited(waited);
                 let ReadState::Permit(waiting, _) = std::mem::replace(&mut self.read_state, ReadState::Bytes)
                 else {
-                    return self.read(Some(permit));
+                    return self.read(permit);
                 };
                 let request = self.permits.resume(&self.server, *waiting, permit);
                 self.dispatch_or_wait(request);

@@ -9,5 +9,4 @@ pub(crate) mod names;
 pub(crate) mod parallel;
 pub(crate) mod partition_dir;
 pub(crate) mod room;
-pub(crate) mod sync_step;
-pub(crate) mod throughput;
+pub(crate) mod volume;

@@ -9,14 +9,13 @@
 
 pub(crate) mod backlog;
 mod burst;
-mod chore_pace;
 pub(crate) mod flusher;
 pub(crate) mod group_flush;
 pub(crate) mod journal;
 mod log_start;
 pub(crate) mod queues;
 pub(crate) mod state;
-mod topic_turns;
+mod step;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -50,27 +49,37 @@ impl Log {
         Ok(self.flushed_end_offset())
     }
 
-    /// Like [`flush`](Self::flush), but covers only one step of a backlog. Returns whether it has left records out.
+    /// Like [`flush`](Self::flush), but covers only one step. Returns whether it has left records out.
     pub fn flush_step(&self) -> Result<bool, LogError> {
         let before = self.flushed_end_offset();
         let is_cut = self.flusher().flush_part(true)?;
-        self.backlog_bytes();
         if self.flushed_end_offset() > before {
             self.notify_listener();
         }
         Ok(is_cut)
     }
 
-    /// By how many bytes the unsynced records exceed what a log may have on this disk. This also updates the directory's total.
-    pub fn backlog_bytes(&self) -> u64 {
-        let dir = self.log_dir();
+    /// Writes one step of the unsynced bytes to the disk, without making them durable. Returns whether more may be left.
+    pub(crate) fn write_back_step(&self) -> Result<bool, LogError> {
+        self.log_dir().check()?;
+        let mut room = self.log_dir().volume().limits().step_bytes;
+        for segment in self.unflushed_segments() {
+            room -= segment.log().write_back(room)?;
+        }
+        Ok(room == 0)
+    }
+
+    /// The appended bytes that the segments' own files have yet to write.
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        self.unflushed_segments()
+            .map(|segment| segment.log().unsynced())
+            .map(|bytes| bytes.end - bytes.start)
+            .sum()
+    }
+
+    fn unflushed_segments(&self) -> impl Iterator<Item = Arc<Segment>> {
         let unflushed = self.flush.lock();
-        let active = self.active_segment();
-        let segments = unflushed.sealed.iter().chain([&active]).filter(|_| !self.dir.is_deleted());
-        let bytes = backlog::bytes_in(segments, dir);
-        let total = if self.is_awaited() { &dir.awaited_backlog } else { &dir.acknowledged_backlog };
-        backlog::Counted::set(&mut self.flush.backlog.lock(), bytes, total);
-        bytes
+        unflushed.sealed.clone().into_iter().chain([self.active_segment()])
     }
 
     /// Says whether a producer waits for the appended records. If none does, their flushes give way to those of other logs.
@@ -78,18 +87,9 @@ impl Log {
         self.flush.is_awaited.store(is_awaited, Ordering::Relaxed);
     }
 
+    /// With `write.caching`, even a producer that waits for the followers does not wait for a flush.
     pub fn is_awaited(&self) -> bool {
-        self.flusher().is_awaited()
-    }
-
-    /// Whether the next flush must take turns with those of other backlogs.
-    pub(crate) fn has_bulk_flush(&self) -> bool {
-        self.backlog_bytes() > 0
-            && backlog::is_bulk(
-                self.flush.lock().sealed.iter().chain([&self.active_segment()]),
-                self.log_dir(),
-                self.is_awaited(),
-            )
+        self.flush.is_awaited.load(Ordering::Relaxed) && !self.config().write_caching
     }
 
     pub(crate) fn flusher(&self) -> LogFlusher<'_> {
@@ -163,17 +163,12 @@ impl<'a> LogFlusher<'a> {
         Self { reader, flush }
     }
 
-    /// With `write.caching`, even a producer that waits for the followers does not wait for a flush.
-    fn is_awaited(&self) -> bool {
-        self.flush.is_awaited.load(Ordering::Relaxed) && !self.config().write_caching
-    }
-
     /// Like [`Log::flush`], without calling the listener.
     pub(crate) fn flush(&self) -> Result<Offset, LogError> {
         self.flush_part(false).map(|_| self.flushed_end_offset())
     }
 
-    /// Returns whether the flush was cut short because of a backlog.
+    /// Returns whether the flush was cut short after one step.
     fn flush_part(&self, may_cut: bool) -> Result<bool, LogError> {
         self.dir.log_dir().check()?;
         let running = self.flush.exclude();
@@ -187,8 +182,8 @@ impl<'a> LogFlusher<'a> {
         if end <= self.flushed_end_offset() && work.is_empty() && is_synced {
             return Ok(false);
         }
-        let step = backlog::step_of(self.dir.log_dir(), self.is_awaited());
-        let cut = backlog::find_cut(work.sealed.iter().chain([&last]), step)
+        let step_bytes = self.dir.log_dir().volume().limits().step_bytes;
+        let cut = step::find_cut(work.sealed.iter().chain([&last]), step_bytes)
             .filter(|cut| may_cut && self.flushed_end_offset() < cut.offset && cut.offset < end);
         if let Some(cut) = &cut {
             let later = work.sealed.split_off(cut.segment);

@@ -53,10 +53,11 @@ pub use damage::{
 };
 pub use disk::file_cache::FileCache;
 pub use disk::log_dir::{
-    BURST_BYTES_MIN, CLEANED_FILE, FINGERPRINT_FILE, FLUSHED_END_FILE, FailureListener, LOG_START_FILE,
-    LogDir, RECOVERY_POINT_FILE,
+    CLEANED_FILE, FINGERPRINT_FILE, FLUSHED_END_FILE, FailureListener, LOG_START_FILE, LogDir,
+    RECOVERY_POINT_FILE,
 };
 pub use disk::names::{FileKind, segment_file_name};
+pub use disk::volume::Volume;
 pub use disk::{checkpoint, fs};
 pub use error::{AppendError, DirOffline, LogError, ProducerError, ReadError, StorageError};
 pub use flush::flusher::{FlushQueue, Flusher};

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use klamm_schedule::Rating;
 use klamm_types::{BrokerEpoch, BrokerId, DurationCounts, Offset, Timestamp, TopicId, TopicPartition};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
@@ -64,6 +65,8 @@ pub struct ManagerOptions {
     pub flush_threads_per_dir: usize,
     /// Which flushes share a sync of their directory's journal.
     pub journal: JournalLimits,
+    /// The throughput and IOPS of each directory, as far as the operator has stated them.
+    pub rating: Rating,
     /// How many producers a partition remembers.
     pub producers: ProducerLimits,
     /// `log.flush.offset.checkpoint.interval.ms`: how often recovery points are brought up to date.
@@ -92,6 +95,7 @@ impl ManagerOptions {
             recovery_threads_per_dir: 2,
             flush_threads_per_dir: 16,
             journal: JournalLimits::default(),
+            rating: Rating::default(),
             producers: ProducerLimits::default(),
             checkpoint_interval_ms: 60_000,
             checkpoint_bytes_max: 64 * 1024 * 1024,
@@ -224,9 +228,9 @@ impl LogManager {
         self.dirs.iter().map(|managed| (managed.dir.path(), managed.flusher.queue().durations()))
     }
 
-    /// [`LogDir::reached_throughput_cap`] of each directory.
+    /// [`Volume::reached_cap`](crate::Volume::reached_cap) of each directory.
     pub fn reached_throughput_caps(&self) -> impl Iterator<Item = Option<u64>> {
-        self.dirs.iter().map(|managed| managed.dir.reached_throughput_cap())
+        self.dirs.iter().map(|managed| managed.dir.volume().reached_cap())
     }
 
     /// Makes the log of a new partition, in the directory in service that has the fewest.

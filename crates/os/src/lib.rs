@@ -51,6 +51,12 @@ pub fn sync_prefix(file: &File, len: u64) -> io::Result<()> {
     dispatch!(sync_prefix(file, len))
 }
 
+/// Writes a range of a file to its disk, and waits for that. This is cheaper than a sync, and makes nothing durable. An
+/// error must be treated like that of a sync, which will not report it again.
+pub fn write_back(file: &File, range: Range<u64>) -> io::Result<()> {
+    dispatch!(write_back(file, range))
+}
+
 /// Like [`sync_data`], with all metadata. For a directory, this makes its entries durable.
 pub fn sync_all(file: &File) -> io::Result<()> {
     dispatch!(sync_all(file))

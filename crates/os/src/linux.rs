@@ -5,7 +5,7 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{SocketAddr, TcpListener};
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -43,6 +43,22 @@ pub(crate) fn sync_data(file: &File) -> io::Result<()> {
 pub(crate) fn sync_prefix(file: &File, len: u64) -> io::Result<()> {
     let map = |len| memmap2::MmapOptions::new().len(len).map_raw(file).ok();
     usize::try_from(len).ok().and_then(map).map_or_else(|| sync_data(file), |mapping| mapping.flush())
+}
+
+#[expect(unsafe_code, reason = "rustix lacks `sync_file_range`")]
+pub(crate) fn write_back(file: &File, range: Range<u64>) -> io::Result<()> {
+    let flags =
+        libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    let len = range.end.saturating_sub(range.start).cast_signed();
+    // SAFETY: the call takes only integers, and `file` keeps its descriptor open.
+    let result = unsafe { libc::sync_file_range(file.as_raw_fd(), range.start.cast_signed(), len, flags) };
+    match (result != 0).then(io::Error::last_os_error) {
+        // Sandboxes may lack the call.
+        Some(error) if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => {
+            sync_prefix(file, range.end)
+        }
+        error => error.map_or(Ok(()), Err),
+    }
 }
 
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {

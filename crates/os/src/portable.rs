@@ -106,6 +106,10 @@ pub(crate) fn sync_prefix(file: &File, _len: u64) -> io::Result<()> {
     sync_data(file)
 }
 
+pub(crate) fn write_back(file: &File, _range: Range<u64>) -> io::Result<()> {
+    sync_data(file)
+}
+
 pub(crate) fn thread_id() -> u32 {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)

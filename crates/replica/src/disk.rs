@@ -11,8 +11,6 @@
 //! caller samples the disk at regular intervals. Time is counted in these samples, so a process that was
 //! paused does not mistake its disk for a hung one.
 
-mod backlog;
-mod catch_up;
 mod fetch_gate;
 
 use std::collections::VecDeque;
@@ -20,8 +18,6 @@ use std::fmt;
 
 use crate::silence::busy_factor;
 
-pub use backlog::DiskBacklog;
-pub use catch_up::{CatchUp, CatchUpResponse, catch_up_window};
 pub use fetch_gate::FetchGate;
 
 /// The number of samples in one hang timeout. The constants below count samples too; the durations in their

@@ -47,10 +47,7 @@ pub mod tier;
 mod truncation;
 pub mod watchdog;
 
-pub use disk::{
-    CatchUp, CatchUpResponse, DiskBacklog, DiskHealth, DiskMonitor, DiskSample, DiskState, DiskSymptom,
-    FetchGate, catch_up_window,
-};
+pub use disk::{DiskHealth, DiskMonitor, DiskSample, DiskState, DiskSymptom, FetchGate};
 pub use effect::{Acknowledged, Effect, Effects, FetchBounds, IsrMember, IsrProposal, ReadBounds};
 pub use errors::{Alarm, AppendError, DeletionError, FetchError, ReadDenied};
 pub use event::{

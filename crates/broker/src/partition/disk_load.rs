@@ -1,9 +1,7 @@
-//! Keeps producers, followers and consumers from asking more of a partition's disk than it can queue.
+//! Keeps consumers from asking more of a partition's disk than it can queue, and followers off a demoted one.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use klamm_replica::DiskBacklog;
 use klamm_types::Offset;
 use tokio::sync::Semaphore;
 
@@ -15,11 +13,6 @@ const NEAR_BYTES: u128 = 1 << 20;
 const READERS_MAX: usize = 3;
 
 impl PartitionHandle {
-    /// How long a producer's connection must pause after a request of this size, if the disk is too far behind.
-    pub fn producer_pause(&self, request_bytes: usize) -> Option<Duration> {
-        self.disk_backlog().producer_pause(request_bytes).filter(|_| self.log().backlog_bytes() > 0)
-    }
-
     /// The semaphores whose permits a consumer needs, in this order, for a read at `offset`, if that may wait for the disk.
     pub fn read_permits(&self, offset: Offset) -> Option<[Arc<Semaphore>; 2]> {
         let log = self.log();
@@ -38,28 +31,11 @@ impl PartitionHandle {
         )
     }
 
-    /// Whether this follower must not fetch, because its disk is too far behind or is demoted.
+    /// Whether this follower must not fetch, because its disk is demoted.
     pub(super) fn must_hold_fetch(&self) -> bool {
         let role = self.role.load();
-        let is_in_sync = role.in_sync_replicas.contains(&self.context.node);
         let health = self.shared.disks.current().health();
-        (!is_in_sync && health.should_stay_out(role.in_sync_replicas.len(), role.min_in_sync_replicas))
-            || (self.disk_backlog().holds_follower(is_in_sync) && self.flush_backlog())
-    }
-
-    /// Requests a flush if the log has a backlog, and returns whether it has.
-    pub(super) fn flush_backlog(&self) -> bool {
-        let has_backlog = self.log().backlog_bytes() > 0;
-        if has_backlog {
-            self.shared.flush_queue.request(self.log());
-        }
-        has_backlog
-    }
-
-    fn disk_backlog(&self) -> DiskBacklog {
-        DiskBacklog {
-            bytes: self.log().log_dir().backlog_bytes(),
-            limit: self.shared.disks.current().backlog_limit,
-        }
+        !role.in_sync_replicas.contains(&self.context.node)
+            && health.should_stay_out(role.in_sync_replicas.len(), role.min_in_sync_replicas)
     }
 }

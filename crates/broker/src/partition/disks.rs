@@ -35,6 +35,10 @@ impl PartitionDisks {
 }
 
 impl PartitionHandle {
+    pub fn disk(&self) -> Arc<Disk> {
+        Arc::clone(&self.shared.disks.current())
+    }
+
     pub(crate) fn is_on(&self, disk: &Disk) -> bool {
         self.shared.disks.any(|own| std::ptr::eq(own, disk))
     }

@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 
 use klamm_log::{AppendError as LogAppendError, LogError};
-use klamm_replica::{Alarm, AppendId, DeletionError, DeletionId, Effect, Effects, Event};
+use klamm_replica::{Alarm, AppendId, DeletionError, DeletionId, Durability, Effect, Effects, Event};
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::isr_log::{IsrBefore, log_proposal};
@@ -56,7 +56,7 @@ impl PartitionHandle {
                 }
             }
             let Some(effect) = queue.pop_front() else { break };
-            let is_closed = || state.catch_up.wanted_bytes().is_some() || self.must_hold_fetch();
+            let is_closed = || state.turn.is_some() || self.must_hold_fetch();
             let effect = state.fetch_gate.pass(effect, is_closed);
             next = effect.and_then(|effect| self.carry_out(state, effect, io));
         }
@@ -101,9 +101,8 @@ impl PartitionHandle {
             }
             Effect::AdvanceLogEnd(_) => {
                 waiters.wake(Interest::Anything);
-                // With `write.caching`, nothing else requests these flushes.
-                if !self.flush_backlog() && state.catch_up.has_permits() {
-                    self.shared.flush_queue.request(&self.shared.log);
+                if state.config.durability != Durability::Flushed {
+                    self.shared.flush_queue.write_back_if_due(&self.shared.log);
                 }
             }
             Effect::AdvanceHighWatermark(offset) => {
@@ -308,9 +307,7 @@ impl PartitionHandle {
 
     /// Sends the fetch that was held back, if the follower may catch up again.
     pub(super) fn release_fetches(&self, state: &mut State) {
-        // A follower that is held for another reason, or has no fetch, loses its place in the queue.
-        let turn = state.turn.take();
-        if !state.fetch_gate.is_holding() || self.must_hold_fetch() || self.waits_for_turn(state, turn) {
+        if self.waits_for_turn(state) || !state.fetch_gate.is_holding() || self.must_hold_fetch() {
             return;
         }
         for effect in state.fetch_gate.release() {

@@ -64,7 +64,7 @@ impl PartitionHandle {
             Input::LogFailed => self.run_event(state, Event::LogFailed),
             Input::FetchCompleted { fetch, mut answer, mut records } => {
                 if let FetchResponse::Records(fetched) = &answer
-                    && !self.admit_records(state, fetched, records.fetched.len() as u64)
+                    && !self.admit_records(state, fetched, &mut records)
                 {
                     answer = FetchResponse::Unreachable;
                 }

@@ -95,7 +95,6 @@ impl PartitionHandle {
         let mut state = Entered { state, is_poisoned: &lock.is_poisoned, _watched: Operation::begin() };
         if lock.is_poisoned.load(Ordering::Relaxed) {
             state.deletions.clear();
-            state.end_catch_up();
             self.shared.appends.fail_all();
             let failed = Role { is_failed: true, is_leader: false, ..Role::clone(&self.role.load()) };
             self.role.store(Arc::new(failed));

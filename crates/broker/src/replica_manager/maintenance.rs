@@ -53,11 +53,12 @@ impl TickObserver for DirTick {
 }
 
 impl ReplicaManager {
-    /// Runs the timers of the replicas, their moves, and the maintenance of the logs (retention, checkpoints,
+    /// Runs the timers of the replicas, the queues of the disks, the moves, and the maintenance of the logs (retention, checkpoints,
     /// removal of deleted files), as long as it is polled.
     pub async fn run(self: Arc<Self>) {
         tokio::join!(
             self.timers.run(),
+            futures_util::future::join_all(self.dirs.disks().iter().map(|disk| disk.serve_queue())),
             self.maintain_logs(),
             self.maintain_replicas(),
             self.watch_dirs(),

@@ -7,8 +7,8 @@
 //! [`DiskThreads`]. With one they run on the threads that serve clients, which saves two thread switches for
 //! each; if these stand still, the broker has itself fenced. `docs/operate/disk-failures.md` has the rules.
 
+mod admission;
 mod calls;
-mod catch_up_window;
 mod threads;
 mod timed_fs;
 
@@ -24,13 +24,13 @@ use klamm_replica::{DiskHealth, DiskState};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-pub(crate) use catch_up_window::CatchUpPermit;
+pub use admission::DiskTurn;
 pub(crate) use threads::{DiskThreads, wait_unless};
 
 use crate::blocking::run_blocking;
 use crate::config::BrokerConfig;
+use admission::DiskQueue;
 use calls::DiskCalls;
-use catch_up_window::CatchUpWindow;
 use timed_fs::TimedFs;
 
 /// The file that a probe writes, syncs and removes.
@@ -48,11 +48,11 @@ pub struct Disk {
     /// As of the last sample or comparison.
     pub(super) state: ArcSwap<DiskState>,
     /// See [`BrokerConfig::disk_backlog_bytes`].
-    pub(crate) backlog_limit: u64,
+    backlog_limit: u64,
     /// For reads of old records by consumers that are near the end of their log, and by those far behind.
     pub(crate) near_reads: Arc<Semaphore>,
     pub(crate) far_reads: Arc<Semaphore>,
-    pub(crate) catch_up: Arc<CatchUpWindow>,
+    pub(super) queue: DiskQueue,
     pub(super) demotions: AtomicU64,
     /// When the last probe ended, and how long it took. Locked during a probe.
     last_probe: Arc<tokio::sync::Mutex<Option<(Instant, Duration)>>>,
@@ -74,7 +74,7 @@ pub(crate) fn of_config(fs: &mut Arc<dyn LogFs>, config: &BrokerConfig) -> io::R
             backlog_limit: config.disk_backlog_bytes,
             near_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
             far_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
-            catch_up: Arc::default(),
+            queue: DiskQueue::default(),
             demotions: AtomicU64::new(0),
             last_probe: Arc::default(),
             threads: has_threads.then(DiskThreads::start).transpose()?,

@@ -64,6 +64,7 @@ impl LogDirs {
         options.journal.grown_bytes_max = options.journal.grown_bytes_max.min(journal_share);
         options.recovery_threads_per_dir = config.recovery_threads_per_dir;
         options.flush_threads_per_dir = config.flush_threads_per_dir;
+        options.rating = config.disk_rating;
         options.checkpoint_interval_ms = config.checkpoint_interval_ms;
         options.high_watermark_interval_ms = config.high_watermark_interval_ms;
         options.retention_interval_ms = config.retention_interval_ms;
@@ -73,6 +74,11 @@ impl LogDirs {
         })?;
         let (manager, report) = LogManager::open(fs, options, &|_| Arc::clone(&defaults), now)?;
         log_report(&report);
+        for (dir, _) in manager.directories() {
+            for disk in disks.iter().filter(|disk| disk.path() == dir.path()) {
+                disk.queue.volume.get_or_init(|| Arc::clone(dir.volume()));
+            }
+        }
         let statuses = watch::Sender::new(statuses_of(&manager, &report));
         let dirs = Self {
             manager: Arc::new(manager),

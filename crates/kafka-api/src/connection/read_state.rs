@@ -22,8 +22,8 @@ pub(super) enum ReadState {
 /// The result of waiting for a [`ReadState`].
 pub(super) enum ReadReady {
     Readable(std::io::Result<()>),
-    /// The memory or the permit, and how long the wait for it took.
-    Granted(Permit, Duration),
+    /// The memory or the permit, and how long the wait for it took. A disk's turn has no permit.
+    Granted(Option<Permit>, Duration),
     Ordered,
 }
 
@@ -31,7 +31,7 @@ impl ReadState {
     pub(super) async fn ready(&mut self, socket: &Transport) -> ReadReady {
         match self {
             Self::Bytes => ReadReady::Readable(socket.readable().await),
-            Self::Memory(acquire, since) => ReadReady::Granted(acquire.await, since.elapsed()),
+            Self::Memory(acquire, since) => ReadReady::Granted(Some(acquire.await), since.elapsed()),
             Self::Permit(waiting, since) => ReadReady::Granted((&mut waiting.acquire).await, since.elapsed()),
             Self::Order(accepted) => {
                 accepted.await;

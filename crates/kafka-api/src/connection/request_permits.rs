@@ -1,15 +1,17 @@
 //! Gets what a received request needs before it is handled.
 //!
-//! A Produce request needs room in the write window, and a request whose response may be large needs room for that.
-//! After that, each request needs memory to be decoded.
+//! A Produce request needs a turn of its disk and then room in the write window, so it takes no room while a disk hangs.
+//! A request whose response may be large needs room for that. After that, each request needs memory to be decoded.
 
+use futures_util::FutureExt as _;
 use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::{ApiKey, ApiMessage as _, Budget, Reader, RequestHead};
+use klamm_schedule::{Flow, SharePath};
 
 use crate::connection::request_reader::Frame;
+use crate::dispatch::table::BoxFuture;
 use crate::dispatch::{decode_bytes_of, key_of};
-use crate::scheduling::fair_queue::{Flow, SharePath};
-use crate::scheduling::pool::{Acquire, Permit};
+use crate::scheduling::pool::Permit;
 use crate::server::config::as_u64;
 use crate::server::socket_server::SocketServer;
 
@@ -29,12 +31,13 @@ pub(crate) struct Permitted {
 
 /// A request that waits for a permit.
 pub(crate) struct Waiting {
-    pub(crate) acquire: Acquire,
+    pub(crate) acquire: BoxFuture<Option<Permit>>,
     frame: Frame,
     stage: Stage,
 }
 
 enum Stage {
+    Disk,
     Room,
     Decoding { room: Option<Permit> },
 }
@@ -42,6 +45,7 @@ enum Stage {
 /// The flows of one connection.
 #[derive(Debug)]
 pub(crate) struct RequestPermits {
+    disk: Flow,
     writes: Flow,
     responses: Flow,
     decoding: Flow,
@@ -50,10 +54,20 @@ pub(crate) struct RequestPermits {
 impl RequestPermits {
     pub(crate) fn new(path: SharePath) -> Self {
         let flow = Flow::new(path);
-        Self { writes: flow, responses: flow, decoding: flow }
+        Self { disk: flow, writes: flow, responses: flow, decoding: flow }
     }
 
     pub(crate) fn begin(&mut self, server: &SocketServer, frame: Frame) -> Result<Permitted, Box<Waiting>> {
+        let is_produce = key_of(&frame.bytes) == Some(ApiKey::Produce);
+        match is_produce.then(|| server.disk_turns.enter(&frame.bytes, &mut self.disk)).flatten() {
+            Some(turn) => {
+                Err(Box::new(Waiting { acquire: Box::pin(turn.map(|()| None)), frame, stage: Stage::Disk }))
+            }
+            None => self.take_room(server, frame),
+        }
+    }
+
+    fn take_room(&mut self, server: &SocketServer, frame: Frame) -> Result<Permitted, Box<Waiting>> {
         let room = match key_of(&frame.bytes) {
             Some(ApiKey::Produce) => server.write_window.enter(as_u64(frame.bytes.len()), &mut self.writes),
             Some(ApiKey::DescribeConfigs) => {
@@ -73,7 +87,9 @@ impl RequestPermits {
         };
         match room.try_now() {
             Ok(room) => self.decode(server, frame, Some(room)),
-            Err(acquire) => Err(Box::new(Waiting { acquire, frame, stage: Stage::Room })),
+            Err(acquire) => {
+                Err(Box::new(Waiting { acquire: Box::pin(acquire.map(Some)), frame, stage: Stage::Room }))
+            }
         }
     }
 
@@ -82,11 +98,16 @@ impl RequestPermits {
         &mut self,
         server: &SocketServer,
         waiting: Waiting,
-        permit: Permit,
+        permit: Option<Permit>,
     ) -> Result<Permitted, Box<Waiting>> {
-        match waiting.stage {
-            Stage::Room => self.decode(server, waiting.frame, Some(permit)),
-            Stage::Decoding { room } => Ok(Permitted { frame: waiting.frame, room, decoded: permit }),
+        match (waiting.stage, permit) {
+            (Stage::Disk, _) => self.take_room(server, waiting.frame),
+            (Stage::Room, room) | (Stage::Decoding { room }, None) => {
+                self.decode(server, waiting.frame, room)
+            }
+            (Stage::Decoding { room }, Some(decoded)) => {
+                Ok(Permitted { frame: waiting.frame, room, decoded })
+            }
         }
     }
 
@@ -102,7 +123,11 @@ impl RequestPermits {
             Ok(decoded) => Ok(Permitted { frame, room, decoded }),
             Err(acquire) => {
                 server.metrics.memory_waited();
-                Err(Box::new(Waiting { acquire, frame, stage: Stage::Decoding { room } }))
+                Err(Box::new(Waiting {
+                    acquire: Box::pin(acquire.map(Some)),
+                    frame,
+                    stage: Stage::Decoding { room },
+                }))
             }
         }
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes};
 use futures_util::future::BoxFuture;
 use klamm_protocol::{FrameDecoder, FrameError, FrameLimits};
+use klamm_schedule::{Flow, SharePath};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
@@ -18,7 +19,6 @@ use tokio::time::{Instant, timeout};
 use crate::connection::deadlines::ProgressWindow;
 use crate::connection::oversized::{OversizedProduce, Piece};
 use crate::connection::transport::Transport;
-use crate::scheduling::fair_queue::{Flow, SharePath};
 use crate::scheduling::pool::{Acquire, FairPool, Permit};
 use crate::server::config::{ORDINARY_REQUEST_BYTES_MAX, SocketServerConfig, as_u64};
 

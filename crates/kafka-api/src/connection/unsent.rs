@@ -141,7 +141,7 @@ mod tests {
     use klamm_protocol::Writer;
 
     use super::*;
-    use crate::scheduling::fair_queue::Flow;
+    use klamm_schedule::Flow;
 
     #[tokio::test(start_paused = true)]
     async fn an_unread_response_may_keep_its_memory_until_others_need_it() {

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use klamm_schedule::SharePath;
 use parking_lot::Mutex;
-
-use super::fair_queue::SharePath;
 
 /// Accounts without a connection are not removed while there are fewer accounts than this.
 const KEPT_MIN: usize = 1 << 10;
@@ -26,7 +25,7 @@ pub struct ClientName {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub thread_time: Duration,
-    /// How long they have waited for memory and for the write window.
+    /// How long they have waited for memory, disks and the write window.
     pub waited: Duration,
     /// The bytes of Produce requests.
     pub bytes_in: u64,

@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use klamm_schedule::{Flow, SharePath};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
 use super::accounts::{Account, Accounts, ClientName};
 use super::codec_threads::CodecThreads;
-use super::fair_queue::{Flow, SharePath};
 use super::request_cost::RequestCost;
 
 /// A client is not throttled for a shorter wait. A failover can hold up the write window for this long.

@@ -5,7 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::fair_queue::Flow;
+use klamm_schedule::Flow;
+
 use super::pool::{FairPool, Permit};
 use crate::server::blocking::spawn_for_client;
 use crate::server::config::as_u64;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use klamm_schedule::{FairQueue, Flow};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-use super::fair_queue::{FairQueue, Flow};
 use super::wait_time::WaitTime;
 
 /// A pool of this size keeps an eighth for small amounts, so that they need not wait until large ones are returned.

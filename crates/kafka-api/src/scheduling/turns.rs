@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use klamm_schedule::{FairQueue, Flow};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::client::{Client, Contention, nanos, thread_processor_time};
-use super::fair_queue::{FairQueue, Flow};
 use super::logins::Login;
 use super::wait_time::WaitTime;
 

@@ -8,10 +8,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_schedule::Flow;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::fair_queue::Flow;
 use super::pool::{Acquire, FairPool, Permit};
 
 const HORIZON: Duration = Duration::from_millis(200);

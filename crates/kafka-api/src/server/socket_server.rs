@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use klamm_broker::{Isolation, ReplicaManager};
+use klamm_broker::Isolation;
 use klamm_protocol::ApiKey;
 use klamm_security::LoggedRejections;
 use klamm_types::DurationCounts;
@@ -20,6 +20,7 @@ use crate::login::limits::LoginLimits;
 use crate::quotas::{ThrottledClient, Throttling};
 use crate::scheduling::accounts::{Accounts, ClientName, Usage};
 use crate::scheduling::codec_threads::CodecThreads;
+use crate::scheduling::disk_turns::{DiskTurns, Disks};
 use crate::scheduling::logins::Logins;
 use crate::scheduling::pool::FairPool;
 use crate::scheduling::turns::Turns;
@@ -51,6 +52,7 @@ pub struct SocketServer {
     pub(crate) response_memory: Arc<FairPool>,
     pub(crate) receive_memory: SocketMemory,
     pub(crate) send_memory: SocketMemory,
+    pub(crate) disk_turns: DiskTurns,
     pub(crate) write_window: WriteWindow,
     pub(crate) turns: Arc<Turns>,
     pub(crate) codec_threads: CodecThreads,
@@ -67,27 +69,9 @@ pub struct SocketServer {
     pub(crate) logins: LoginLimits,
     /// Whether the broker was recently cut off from the cluster, and so closes all client connections.
     pub(crate) rejects_all: watch::Sender<bool>,
-    disks: OnceLock<Arc<dyn SyncTime>>,
     is_isolated: AtomicBool,
     next_connection: AtomicU64,
     pub(crate) logged: LoggedRejections,
-}
-
-/// Knows how long a sync takes on the broker's disks.
-pub trait SyncTime: Send + Sync + std::fmt::Debug {
-    fn sync_time(&self) -> Duration;
-}
-
-impl SyncTime for ReplicaManager {
-    fn sync_time(&self) -> Duration {
-        self.log_dirs()
-            .disks()
-            .iter()
-            .map(|disk| disk.sync_time())
-            .filter(|time| !time.is_zero())
-            .min()
-            .unwrap_or_default()
-    }
 }
 
 /// How much of the memory for requests is in use.
@@ -120,6 +104,7 @@ impl SocketServer {
             response_memory: FairPool::new(config.response_memory_bytes),
             receive_memory: SocketMemory::new(config.socket_memory_bytes / 2),
             send_memory: SocketMemory::new(config.socket_memory_bytes / 2),
+            disk_turns: DiskTurns::default(),
             write_window: WriteWindow::new(config.write_window_bytes_min),
             turns: Turns::new(config.threads),
             codec_threads: CodecThreads::new(config.codec_threads),
@@ -138,7 +123,6 @@ impl SocketServer {
             }),
             logins: LoginLimits::new(&config),
             rejects_all: watch::Sender::new(false),
-            disks: OnceLock::new(),
             is_isolated: AtomicBool::new(false),
             next_connection: AtomicU64::new(0),
             logged: LoggedRejections::default(),
@@ -147,13 +131,17 @@ impl SocketServer {
         }))
     }
 
-    /// Without this, no response is held for a producer's full window.
-    pub fn set_disks(&self, disks: Arc<dyn SyncTime>) {
-        self.disks.get_or_init(|| disks);
+    /// Without this, no producer waits for a disk, and no response is held for its full window.
+    pub fn set_disks(&self, disks: Arc<dyn Disks>) {
+        self.disk_turns.disks.get_or_init(|| disks);
+    }
+
+    pub(crate) fn has_waiting_writes(&self) -> bool {
+        self.write_window.has_waiters() || self.disk_turns.has_waiters()
     }
 
     pub(crate) fn sync_time(&self) -> Duration {
-        self.disks.get().map_or(Duration::ZERO, |disks| disks.sync_time())
+        self.disk_turns.disks.get().map_or(Duration::ZERO, |disks| disks.sync_time())
     }
 
     /// Replaces the limits for new connections. As in Kafka, open ones stay, and count towards the new limits.
@@ -238,7 +226,7 @@ impl SocketServer {
         WaitTimes {
             logins: self.login_queue.wait_time(),
             turns: self.turns.wait_time() + self.codec_threads.wait_time(),
-            writes: self.write_window.wait_time(),
+            writes: self.write_window.wait_time() + self.disk_turns.wait_time(),
             memory: pools.into_iter().map(|pool| pool.wait_time()).sum(),
         }
     }

@@ -25,9 +25,13 @@ fn answers_leave_in_the_order_of_requests_whenever_they_are_ready() {
 fn a_response_that_is_held_for_a_full_window_leaves_although_the_others_never_come() {
     #[derive(Debug)]
     struct SlowDisk;
-    impl klamm_kafka_api::SyncTime for SlowDisk {
+    impl klamm_kafka_api::Disks for SlowDisk {
         fn sync_time(&self) -> std::time::Duration {
             std::time::Duration::MAX
+        }
+
+        fn admit(&self, _: &bytes::Bytes, _: &mut klamm_schedule::Flow) -> Option<klamm_broker::DiskTurn> {
+            None
         }
     }
     let test = TestServer::start(config());

@@ -235,7 +235,7 @@ fn read(scale: Scale) {
 fn group_commit(scale: Scale, size: usize, threads: usize) {
     let dir = tempfile::tempdir().unwrap();
     let (log, _) = open_log(dir.path(), Offset::ZERO);
-    let flusher = Flusher::start("flush", 16, None).unwrap();
+    let flusher = Flusher::start("flush", 16, log.log_dir(), None).unwrap();
     let time = Duration::from_secs_f64(2.0 / (scale.divisor as f64).sqrt());
     let template = batch(size);
     append_again(&log, &template);

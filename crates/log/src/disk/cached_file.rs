@@ -33,7 +33,7 @@ struct FileState {
     used: bool,
     /// Written since the last sync began.
     dirty: bool,
-    /// The appended bytes that no sync has covered. This only decides the size of syncs, and counts only while `dirty`.
+    /// The appended bytes that no sync or writeback has covered. This only decides the size of syncs, and counts only while `dirty`.
     appended: Range<u64>,
     /// Whether it was opened in a mode that creates missing files since the last
     /// [`CachedFile::take_created`].
@@ -117,7 +117,7 @@ impl CachedFile {
 
     /// Like [`mark_written`](Self::mark_written), for new bytes at the end of the file.
     pub(crate) fn mark_appended(self: &Arc<Self>, file: &Arc<dyn LogFile>, bytes: Range<u64>) {
-        self.dir.log_dir().throughput.on_appended(bytes.end - bytes.start);
+        self.dir.log_dir().volume().on_appended(bytes.end - bytes.start);
         let mut state = self.lock();
         let continues = state.dirty && state.appended.end == bytes.start;
         state.appended = if continues { state.appended.start..bytes.end } else { bytes };
@@ -170,7 +170,7 @@ impl CachedFile {
         std::mem::take(&mut self.lock().created)
     }
 
-    /// The appended bytes that no sync has covered.
+    /// The appended bytes that no sync or writeback has covered.
     pub(crate) fn unsynced(&self) -> Range<u64> {
         let state = self.lock();
         if state.dirty { state.appended.clone() } else { 0..0 }
@@ -178,14 +178,13 @@ impl CachedFile {
 
     /// Makes everything written before this call durable. A failure ends the directory's service.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
-        let step = &self.dir.log_dir().sync_step;
         let end = self.unsynced().end;
         loop {
             let left = self.unsynced();
-            if step.covers(left.end - left.start) {
+            let len = left.start + self.dir.log_dir().volume().limits().step_bytes;
+            if left.end <= len {
                 return self.sync_up_to(None);
             }
-            let len = left.start + step.bytes();
             self.sync_up_to(Some(len))?;
             // Appends may be faster than the disk.
             if len >= end {
@@ -212,12 +211,26 @@ impl CachedFile {
         let bytes = state.appended.start - start;
         drop(state);
         let dir = self.dir.log_dir();
-        let (synced, took) = dir.throughput.measure(bytes, dir.has_burst(), || match len {
+        let synced = dir.volume().measure(bytes, || match len {
             Some(len) => handle.sync_prefix(len),
             None => sync(handle.as_ref()),
         });
-        dir.sync_step.on_synced(bytes, took, dir.throughput.cap());
         dir.fail_on_error(synced.describe("sync", &path))
+    }
+
+    /// Writes at most `bytes_max` of the unsynced bytes to the disk, and returns how many. The file stays dirty.
+    pub(crate) fn write_back(&self, bytes_max: u64) -> Result<u64, StorageError> {
+        let _syncing = self.syncing.lock();
+        let mut state = self.lock();
+        let start = state.appended.start;
+        let bytes = (state.appended.end - start).min(bytes_max);
+        let Some(handle) = state.handle.clone().filter(|_| state.dirty && bytes > 0) else { return Ok(0) };
+        state.appended.start += bytes;
+        let path = self.path_in(&state);
+        drop(state);
+        let dir = self.dir.log_dir();
+        let written = dir.volume().measure(bytes, || handle.write_back(start..start + bytes));
+        dir.fail_on_error(written.describe("write back", &path)).map(|()| bytes)
     }
 
     /// Closes the file if all its bytes are durable. Returns whether it is closed.

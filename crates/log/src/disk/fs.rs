@@ -200,6 +200,14 @@ pub trait LogFile: Send + Sync + Debug {
         self.sync_data()
     }
 
+    /// Writes a range to the disk, so that a later sync is short. This makes nothing durable.
+    ///
+    /// # Errors
+    /// Final, like those of a sync.
+    fn write_back(&self, _range: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
+
     /// The operating system's file, if there is one, for sending its bytes to a socket without a copy.
     fn as_std_file(&self) -> Option<&std::fs::File> {
         None

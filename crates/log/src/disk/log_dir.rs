@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use klamm_schedule::Rating;
 use parking_lot::Mutex;
 
 pub(crate) use self::offsets::OffsetKind;
@@ -17,13 +18,8 @@ pub use self::offsets::{
 use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
 use crate::disk::room::Room;
-use crate::disk::sync_step::SyncStep;
-use crate::disk::throughput::Throughput;
+use crate::disk::volume::Volume;
 use crate::error::{Describe as _, DirOffline, LogError, StorageError};
-
-/// A smaller backlog in a directory may be only what producers with `acks=all` have in flight. If the disk is slow for its
-/// latency, they need all threads.
-pub const BURST_BYTES_MIN: u64 = 64 << 20;
 
 /// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may
 /// hold a log's locks, so the listener must not call into a log.
@@ -62,11 +58,7 @@ pub struct LogDir {
     pub(crate) new_strays: Mutex<Vec<PathBuf>>,
     /// The memory that the copies of its logs' recent appends take, in bytes.
     pub(crate) recent_memory: Arc<AtomicUsize>,
-    pub(crate) sync_step: SyncStep,
-    pub(crate) throughput: Throughput,
-    /// The sums of the backlogs of its logs that a producer waits for, and of the others.
-    pub(crate) awaited_backlog: Arc<AtomicU64>,
-    pub(crate) acknowledged_backlog: Arc<AtomicU64>,
+    volume: Arc<Volume>,
     /// Keeps some space free of records, if set.
     room: Option<Room>,
 }
@@ -87,16 +79,27 @@ impl Drop for FailOnPanic<'_> {
 impl LogDir {
     /// The directory at `path`, whose open files count against `files`.
     pub fn new(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>) -> Arc<Self> {
-        Arc::new(Self::with_room(fs, path, files, None))
+        Arc::new(Self::with_room(fs, path, files, None, Rating::default()))
     }
 
     /// Like [`new`](Self::new), for partitions' logs: appends leave some disk space free for checkpoints and
     /// the metadata log.
-    pub(crate) fn for_partitions(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>) -> Arc<Self> {
-        Arc::new(Self::with_room(fs, path, files, Some(Room::default())))
+    pub(crate) fn for_partitions(
+        fs: Arc<dyn LogFs>,
+        path: &Path,
+        files: Arc<FileCache>,
+        rating: Rating,
+    ) -> Arc<Self> {
+        Arc::new(Self::with_room(fs, path, files, Some(Room::default()), rating))
     }
 
-    fn with_room(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>, room: Option<Room>) -> Self {
+    fn with_room(
+        fs: Arc<dyn LogFs>,
+        path: &Path,
+        files: Arc<FileCache>,
+        room: Option<Room>,
+        rating: Rating,
+    ) -> Self {
         Self {
             path: path.to_owned(),
             fs,
@@ -115,36 +118,13 @@ impl LogDir {
             flushed_ends: Mutex::default(),
             recent_memory: Arc::default(),
             new_strays: Mutex::default(),
-            sync_step: SyncStep::default(),
-            throughput: Throughput::default(),
-            awaited_backlog: Arc::default(),
-            acknowledged_backlog: Arc::default(),
+            volume: Arc::new(Volume::new(rating)),
             room,
         }
     }
 
-    /// The sum of what [`Log::backlog_bytes`](crate::Log::backlog_bytes) has last returned for each log.
-    pub fn backlog_bytes(&self) -> u64 {
-        self.awaited_backlog.load(Ordering::Relaxed) + self.acknowledged_backlog.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn has_burst(&self) -> bool {
-        self.backlog_bytes() > BURST_BYTES_MIN
-    }
-
-    /// The bytes that were fsynced since the previous call.
-    pub fn take_synced_bytes(&self) -> u64 {
-        self.throughput.take_synced_bytes()
-    }
-
-    /// The disk's measured throughput in bytes per second, if it has recently been the limit.
-    pub fn throughput_cap(&self) -> Option<u64> {
-        self.throughput.cap()
-    }
-
-    /// The disk's measured throughput in bytes per second, while it is the limit.
-    pub fn reached_throughput_cap(&self) -> Option<u64> {
-        self.throughput.reached_cap()
+    pub fn volume(&self) -> &Arc<Volume> {
+        &self.volume
     }
 
     /// Makes the next append check the free space again, since it may have changed.

@@ -1,107 +1,80 @@
-//! Finds where a flush ends if its log has a [backlog](crate::disk::sync_step).
+//! A log's part in the unwritten bytes of its [`Volume`].
 //!
-//! Each step is a complete flush of a prefix of the log, so the flushed end offset keeps advancing during a burst.
+//! Bytes count from the request for their flush until that flush ends, also if it fails. So the volume's total
+//! never has bytes that nothing would write, and that would hold up its producers forever.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use klamm_types::Offset;
+use parking_lot::Mutex;
 
-use crate::disk::log_dir::{BURST_BYTES_MIN, LogDir};
-use crate::disk::sync_step::SyncStep;
-use crate::segment::Segment;
+use crate::disk::volume::Volume;
 
-/// The backlog with which producers that wait may [pass](passes_burst) a burst on all threads: a client's default buffer.
-const PASSING_BYTES_MAX: u64 = 32 << 20;
+#[derive(Debug, Default)]
+pub(crate) struct LogBacklog {
+    /// Appended since the last request.
+    new_bytes: AtomicU64,
+    counted: Mutex<Counted>,
+}
 
-static LARGEST_STEP: SyncStep = SyncStep::largest();
-
-/// A log's part in the backlog of its directory, until this is dropped.
-#[derive(Debug)]
-pub(super) struct Counted {
+#[derive(Debug, Default)]
+struct Counted {
+    volume: Option<Arc<Volume>>,
     bytes: u64,
-    total: Arc<AtomicU64>,
+    /// The part of `bytes` that was requested before the running flush began.
+    covered_bytes: u64,
+}
+
+impl LogBacklog {
+    pub(crate) fn on_appended(&self, bytes: u64) {
+        self.new_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn new_bytes(&self) -> u64 {
+        self.new_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn counted_bytes(&self) -> u64 {
+        self.counted.lock().bytes
+    }
+
+    pub(crate) fn on_requested(&self, volume: &Arc<Volume>) {
+        let bytes = self.new_bytes.swap(0, Ordering::Relaxed);
+        if bytes == 0 {
+            return;
+        }
+        let mut counted = self.counted.lock();
+        // A move to another directory has written everything.
+        if !counted.volume.as_ref().is_some_and(|known| Arc::ptr_eq(known, volume)) {
+            *counted = Counted { volume: Some(Arc::clone(volume)), bytes: 0, covered_bytes: 0 };
+        }
+        counted.bytes += bytes;
+        volume.on_flush_requested(bytes);
+    }
+
+    pub(crate) fn on_flush_begun(&self) {
+        let mut counted = self.counted.lock();
+        counted.covered_bytes = counted.bytes;
+    }
+
+    /// `left_bytes` is what the log has still to write, if the flush was only a step.
+    pub(crate) fn on_flush_ended(&self, left_bytes: Option<u64>) {
+        let mut counted = self.counted.lock();
+        let covered = std::mem::take(&mut counted.covered_bytes);
+        let written = left_bytes.map_or(covered, |left| counted.bytes.saturating_sub(left));
+        counted.release(written);
+    }
 }
 
 impl Counted {
-    /// Replaces the part in `counted`. The total never has both.
-    pub(super) fn set(counted: &mut Option<Self>, bytes: u64, total: &Arc<AtomicU64>) {
-        drop(counted.take());
-        if bytes > 0 {
-            total.fetch_add(bytes, Ordering::Relaxed);
-            *counted = Some(Self { bytes, total: Arc::clone(total) });
-        }
+    fn release(&mut self, bytes: u64) {
+        self.bytes -= bytes;
+        self.volume.iter().for_each(|volume| volume.on_flushed(bytes));
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.release(self.bytes);
     }
-}
-
-/// The start of the first batch that a flush leaves to the next one.
-pub(super) struct Cut {
-    /// The place of its segment among the unflushed ones.
-    pub(super) segment: usize,
-    pub(super) position: u64,
-    pub(super) offset: Offset,
-}
-
-/// The backlog in the unflushed `segments` of one log.
-pub(super) fn bytes_in<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>, dir: &LogDir) -> u64 {
-    dir.sync_step.backlog(unsynced_bytes(segments), dir.throughput.cap())
-}
-
-/// Whether the flush of `segments` is one of the few large ones that may run at a time: if it needs steps, or if it is
-/// part of a burst over many logs.
-pub(super) fn is_bulk<'a>(
-    segments: impl Iterator<Item = &'a Arc<Segment>>,
-    dir: &LogDir,
-    is_awaited: bool,
-) -> bool {
-    if passes_burst(dir, is_awaited) {
-        return dir.awaited_backlog.load(Ordering::Relaxed) > PASSING_BYTES_MAX;
-    }
-    !dir.sync_step.covers(unsynced_bytes(segments)) || dir.has_burst()
-}
-
-/// Whether a producer waits for a log while others have a burst. The kernel may be writing that burst back. An fsync then
-/// takes long whatever its size, so small steps on few threads would leave the producer almost no throughput.
-fn passes_burst(dir: &LogDir, is_awaited: bool) -> bool {
-    is_awaited && dir.acknowledged_backlog.load(Ordering::Relaxed) > BURST_BYTES_MIN
-}
-
-pub(super) fn step_of(dir: &LogDir, is_awaited: bool) -> &SyncStep {
-    if passes_burst(dir, is_awaited) { &LARGEST_STEP } else { &dir.sync_step }
-}
-
-fn unsynced_bytes<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>) -> u64 {
-    segments.map(|segment| segment.log().unsynced()).map(|bytes| bytes.end - bytes.start).sum()
-}
-
-/// Returns `None` if the flush should cover all unflushed `segments`.
-pub(super) fn find_cut<'a>(
-    segments: impl Iterator<Item = &'a Arc<Segment>> + Clone,
-    step: &SyncStep,
-) -> Option<Cut> {
-    if step.covers(unsynced_bytes(segments.clone())) {
-        return None;
-    }
-    let mut room = step.bytes();
-    segments.enumerate().find_map(|(place, segment)| {
-        let unsynced = segment.log().unsynced();
-        let wanted = unsynced.start + room.max(1);
-        room = wanted.saturating_sub(unsynced.end);
-        if wanted >= unsynced.end {
-            return None;
-        }
-        // An error only makes the flush larger.
-        let entry = segment.offsets.ceiling(|entry| u64::from(entry.position) < wanted).ok()??;
-        let offset = Offset(segment.base_offset().0 + i64::from(entry.relative_offset));
-        // An append adds its entry before it publishes the size.
-        let size = Some(segment.size()).filter(|size| u64::from(entry.position) < *size)?;
-        let batch = segment.locate(offset, size).ok()??;
-        Some(Cut { segment: place, position: batch.position, offset: batch.header.base_offset() })
-    })
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use klamm_schedule::{Running, Urgency};
 use klamm_types::DurationCounts;
 use parking_lot::{Condvar, MutexGuard};
 
@@ -21,8 +22,7 @@ use crate::flush::burst::{Burst, Expected};
 use crate::flush::group_flush::{GroupFlush, LeftOver};
 use crate::flush::journal::Journal;
 use crate::flush::log_start::flush_log_starts;
-use crate::flush::queues::{Queues, State, Task};
-use crate::flush::topic_turns::TopicTurns;
+use crate::flush::queues::{Job, Queues, State, Task};
 use crate::log::Log;
 
 /// How long a deferred flush (see `request_soon`) waits for more appends. Without the pause, flushes of
@@ -41,11 +41,6 @@ const LOG_STARTS_QUICK: Duration = Duration::from_millis(5);
 const LOG_STARTS_PAUSE_FACTOR: u32 = 8;
 const LOG_STARTS_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How many steps of backlogs run at a time. One keeps the disk busy during the other's commit; more only delay other fsyncs.
-const BACKLOG_THREADS_MAX: usize = 2;
-/// One of this many tasks may be a chore while flushes wait. Near the disk's cap they always do.
-const CHORE_TURNS: u64 = 16;
-
 /// The threads that flush the logs of one directory.
 #[derive(Debug)]
 pub struct Flusher {
@@ -61,14 +56,18 @@ pub struct Flusher {
 pub struct FlushQueue(Arc<Queues<Log>>);
 
 impl Flusher {
-    /// Starts `threads` threads (at least one) under the given name. `journal` is that of the logs'
-    /// directory.
+    /// Starts `threads` threads (at least one) under the given name. `journal` is that of `dir`.
     ///
     /// # Errors
     /// If a thread cannot be created.
-    pub fn start(name: &str, threads: usize, journal: Option<&Arc<Journal>>) -> io::Result<Self> {
+    pub fn start(
+        name: &str,
+        threads: usize,
+        dir: &LogDir,
+        journal: Option<&Arc<Journal>>,
+    ) -> io::Result<Self> {
         let mut flusher = Self {
-            queue: FlushQueue(Arc::default()),
+            queue: FlushQueue(Arc::new(Queues::new(Arc::clone(dir.volume())))),
             threads: Vec::new(),
             pacer: None,
             journal_thread: None,
@@ -121,9 +120,20 @@ impl FlushQueue {
     /// listener and the flushed end offset report its completion. Repeated requests before it starts have no
     /// effect.
     pub fn request(&self, log: &Arc<Log>) {
+        log.flush.backlog.on_requested(log.log_dir().volume());
         if log.flush.request() {
-            let moved = log.moved_queues.lock().clone().map(Self);
-            moved.as_ref().unwrap_or(self).enqueue(Arc::clone(log)).notify_one();
+            self.enqueue(Arc::clone(log), None);
+        }
+    }
+
+    /// Must follow each append that gets no flush. The log's bytes then go to the disk in pieces of a useful size.
+    pub fn write_back_if_due(&self, log: &Arc<Log>) {
+        let volume = log.log_dir().volume();
+        if log.flush.backlog.new_bytes() >= volume.limits().write_back_bytes() {
+            log.flush.backlog.on_requested(volume);
+            if log.flush.request_write_back() {
+                self.enqueue(Arc::clone(log), None);
+            }
         }
     }
 
@@ -142,38 +152,53 @@ impl FlushQueue {
         *log.moved_queues.lock() = Some(Arc::clone(&self.0));
     }
 
-    /// Queues a flush for the journal or for the log's own files, and returns what wakes a thread for it.
+    /// Queues what was requested for `log`: for the journal, or for the log's own files. `own` is the condition
+    /// variable of the calling thread, if that is about to look at its queue.
     ///
     /// A request during a flush is queued when that has ended. If it were queued at once, it would occupy a
     /// second thread and could not use the journal: under steady load a log would never return to it.
-    fn enqueue(&self, log: Arc<Log>) -> &Condvar {
-        let is_small = log.flusher().journal_range().is_some();
-        let mut state = self.lock();
-        if is_small && state.uses_journal {
+    fn enqueue(&self, log: Arc<Log>, own: Option<&Condvar>) {
+        let moved = log.moved_queues.lock().clone().map(Self);
+        let queue = moved.as_ref().unwrap_or(self);
+        let task = if log.flush.is_requested() { Task::Flush } else { Task::WriteBack };
+        let is_small = task == Task::Flush && log.flusher().journal_range().is_some();
+        let wake = if let Some(mut state) = is_small.then(|| queue.lock()).filter(|state| state.uses_journal)
+        {
             state.small_flushes.push(log);
-            &self.0.wake_journal
+            &queue.0.wake_journal
         } else {
-            push(&mut state.flushes, log);
-            &self.0.wake
+            queue.push(log, task);
+            &queue.0.wake
+        };
+        if !own.is_some_and(|own| std::ptr::eq(wake, own)) {
+            wake.notify_one();
         }
     }
 
-    /// Marks the flush of `log` as done, and queues the log again if another flush was requested meanwhile.
-    /// `own` is the condition variable on which the calling thread waits for work.
-    fn finish(&self, log: Arc<Log>, own: &Condvar) {
+    fn push(&self, log: Arc<Log>, task: Task) {
+        let urgency = match task {
+            Task::Flush if log.is_awaited() => Urgency::Awaited,
+            Task::Flush | Task::WriteBack => Urgency::Unawaited,
+            Task::Checkpoint | Task::Release | Task::Summarize => Urgency::Background,
+        };
+        let topic = log.partition().topic.clone();
+        let job = Job { unsynced_bytes: log.unsynced_bytes(), log, task };
+        self.lock().order.push(urgency, topic, job);
+    }
+
+    /// Marks the flush or writeback of `log` as done, and queues the log again if another was requested meanwhile.
+    /// `left_bytes` is what it has left out, if it was only a step.
+    fn finish(&self, log: Arc<Log>, left_bytes: Option<u64>, own: &Condvar) {
+        log.flush.backlog.on_flush_ended(left_bytes);
         if log.flush.finish_requested() {
-            let moved = log.moved_queues.lock().clone().map(Self);
-            let wake = moved.as_ref().unwrap_or(self).enqueue(log);
-            // This thread is about to look at its own queue.
-            if !std::ptr::eq(wake, own) {
-                wake.notify_one();
-            }
+            self.enqueue(log, Some(own));
         }
     }
 
     /// Like [`request`](Self::request), for appends whose durability no client waits for: the flush starts
     /// after 2 ms and covers what was appended by then. It does not delay a [`request`](Self::request).
     pub fn request_soon(&self, log: &Arc<Log>) {
+        log.flush.backlog.on_requested(log.log_dir().volume());
         if log.flush.set_soon() {
             return;
         }
@@ -224,7 +249,7 @@ impl FlushQueue {
             let unflushed: HashSet<_> = left_over.logs.iter().map(Arc::as_ptr).collect();
             logs.retain(|log| !unflushed.contains(&Arc::as_ptr(log)));
             self.flush_directly(left_over.logs.into_iter());
-            logs.into_iter().for_each(|log| self.finish(log, &self.0.wake_journal));
+            logs.into_iter().for_each(|log| self.finish(log, None, &self.0.wake_journal));
             if left_over.is_full {
                 let mut state = self.lock();
                 state.uses_journal = false;
@@ -251,7 +276,7 @@ impl FlushQueue {
                 self.wait_for_burst(&mut state, expected);
             }
         }
-        state.chore_pace.on_flush(now());
+        state.order.on_journal_flush(self.0.volume.now());
         state.journal_turns += 1;
         state.uses_journal = !state.small_flushes.is_empty();
         state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
@@ -269,7 +294,7 @@ impl FlushQueue {
     /// Passes flushes on to the threads that sync the logs' own files.
     fn flush_directly(&self, logs: impl Iterator<Item = Arc<Log>>) {
         for log in logs {
-            push(&mut self.lock().flushes, log);
+            self.push(log, Task::Flush);
             self.0.wake.notify_one();
         }
     }
@@ -279,13 +304,13 @@ impl FlushQueue {
         if log.flush.set_chore_requested() {
             return;
         }
-        self.lock().chores.push_back((Arc::clone(log), task));
+        self.push(Arc::clone(log), task);
         self.0.wake.notify_one();
     }
 
     /// Drops the background work that has not begun, because the logs are about to be closed.
     pub(crate) fn drop_chores(&self) {
-        self.lock().chores.clear();
+        self.lock().order.drop_chores();
     }
 
     /// How long the flushes since the start took.
@@ -297,56 +322,40 @@ impl FlushQueue {
     /// This never blocks for long.
     pub fn progress(&self) -> [Option<u64>; 2] {
         let Some(state) = self.0.state.try_lock_for(SOON) else { return [Some(u64::MAX); 2] };
-        let has_work = !(state.flushes.is_empty() && state.backlogs.is_empty());
+        let has_work = state.order.waiting(Urgency::Awaited) + state.order.waiting(Urgency::Unawaited) > 0;
         [(!state.small_flushes.is_empty()).then_some(state.journal_turns), has_work.then_some(state.turns)]
     }
 
     fn run(&self) {
-        while let Some((log, task)) = self.next() {
+        let mut done = None;
+        while let Some((Job { log, task, .. }, running)) = self.next(done.take()) {
             // Clear the flag first: a request after this point needs another run, since this one may miss its
             // appends. An error is reported by the directory's listener, and threads that wait for this log
             // are woken.
             let dir = log.log_dir();
-            let done = match task {
-                // This is decided only now, because a log grows while it is in the queue.
-                Task::Flush if log.has_bulk_flush() => {
-                    push(&mut self.lock().backlogs, log);
-                    continue;
-                }
-                Task::Flush | Task::FlushBacklog => {
-                    log.flush.start_requested();
-                    let is_cut = self.measured(|| succeeds(dir, || log.flush_step())).0;
-                    if is_cut == Some(true) {
-                        self.request(&log);
-                    }
-                    is_cut.is_some()
-                }
-                Task::Checkpoint => {
-                    log.flush.clear_chore_requested();
-                    match (log.backlog_bytes() > 0).then(|| self.0.long_checkpoint.try_lock()) {
-                        // The housekeeping asks again.
-                        Some(None) => true,
-                        _turn => succeeds(dir, || log.checkpoint()).is_some(),
-                    }
-                }
-                Task::Release => {
-                    log.flush.clear_chore_requested();
-                    succeeds(dir, || log.release()).is_some()
-                }
-                Task::Summarize => {
-                    log.flush.clear_chore_requested();
-                    succeeds(dir, || log.summarize()).is_some()
-                }
+            match task {
+                Task::Flush => _ = log.flush.start_requested(),
+                Task::WriteBack => log.flush.start_write_back(),
+                Task::Checkpoint | Task::Release | Task::Summarize => log.flush.clear_chore_requested(),
+            }
+            let is_cut = match task {
+                Task::Flush => self.measured(|| succeeds(dir, || log.flush_step())).0,
+                Task::WriteBack => succeeds(dir, || log.write_back_step()),
+                Task::Checkpoint => succeeds(dir, || log.checkpoint()).map(|_| false),
+                Task::Release => succeeds(dir, || log.release()).map(|()| false),
+                Task::Summarize => succeeds(dir, || log.summarize()).map(|_| false),
             };
-            if !done {
-                log.wake_flush_waiters();
+            match (is_cut, task) {
+                (None, _) => log.wake_flush_waiters(),
+                (Some(true), Task::WriteBack) => _ = log.flush.request_write_back(),
+                (Some(true), _) => _ = log.flush.request(),
+                (Some(false), _) => {}
             }
-            if task == Task::FlushBacklog {
-                self.lock().backlog_threads -= 1;
+            if matches!(task, Task::Flush | Task::WriteBack) {
+                let left_bytes = (is_cut == Some(true)).then(|| log.unsynced_bytes());
+                self.finish(log, left_bytes, &self.0.wake);
             }
-            if matches!(task, Task::Flush | Task::FlushBacklog) {
-                self.finish(log, &self.0.wake);
-            }
+            done = Some(running);
         }
     }
 
@@ -359,54 +368,57 @@ impl FlushQueue {
         (done, duration)
     }
 
-    /// The next task; `None` when there is none left and the flusher stops.
-    fn next(&self) -> Option<(Arc<Log>, Task)> {
+    /// The job after the one that is `done`; `None` when there is none left and the flusher stops.
+    fn next(&self, done: Option<Running>) -> Option<(Job<Log>, Running)> {
         let mut state = self.lock();
+        if let Some(done) = done {
+            state.order.on_done(done);
+        }
         loop {
-            // Log starts come first, or steady appends would starve them. They occupy only one thread.
+            // These come first, or steady appends would starve them. Each occupies only one thread.
             if are_log_starts_due(&mut state) {
                 state.flushes_log_starts = true;
                 let logs = std::mem::take(&mut state.log_starts);
+                self.wake_if_ready(&state);
                 let due = MutexGuard::unlocked(&mut state, || flush_requested_starts(logs));
                 state.log_starts_due = (!state.log_starts.is_empty()).then_some(due);
                 state.flushes_log_starts = false;
             }
             if let Some((journal, frames)) = state.old_frames.take() {
+                self.wake_if_ready(&state);
                 MutexGuard::unlocked(&mut state, || succeeds(journal.dir(), || journal.reclaim(frames)));
             }
-            if !is_chores_turn(&state)
-                && let Some(flush) = next_flush(&mut state)
-            {
-                state.chore_pace.on_flush(now());
+            let (time, step_bytes) = (self.0.volume.now(), self.0.volume.limits().step_bytes);
+            // A log grows while it is in the queue.
+            let size_of = |job: &Job<Log>| job.unsynced_bytes.max(job.log.flush.backlog.counted_bytes());
+            if let Some(next) = state.order.pop(time, step_bytes, size_of) {
                 state.turns += 1;
-                return Some(flush);
+                self.wake_if_ready(&state);
+                return Some(next);
             }
             if are_log_starts_due(&mut state) {
                 continue;
             }
-            let paused_until = state.chore_pace.paused_until(now()).filter(|_| !state.stopping);
-            if paused_until.is_none()
-                && let Some(chore) = state.chores.pop_front()
-            {
-                let waiting = state.chores.len();
-                state.chore_pace.on_chore(now(), waiting);
-                state.turns += 1;
-                if waiting > 0 || !(state.flushes.is_empty() && state.backlogs.is_empty()) {
-                    // The next task does not wait for the end of this one.
-                    self.0.wake.notify_one();
-                }
-                return Some(chore);
-            }
-            if state.stopping {
+            let chore_due = state.order.next_wakeup(time).filter(|_| !state.awaits_chore);
+            if state.stopping && chore_due.is_none() {
                 return None;
             }
-            let chore_due = paused_until.filter(|_| !state.chores.is_empty() && !state.awaits_chore);
             state.awaits_chore |= chore_due.is_some();
-            match state.log_starts_due.into_iter().chain(chore_due).min() {
+            let chore_at = chore_due.map(|due| now() + due.saturating_sub(time));
+            match state.log_starts_due.into_iter().chain(chore_at).min() {
                 Some(due) => _ = self.0.wake.wait_until(&mut state, due),
                 None => self.0.wake.wait(&mut state),
             }
             state.awaits_chore &= chore_due.is_none();
+        }
+    }
+
+    /// Called by a thread that begins some work, so that the next job does not wait for its end.
+    fn wake_if_ready(&self, state: &State<Log>) {
+        let time = self.0.volume.now();
+        let needs_timer = !state.awaits_chore && state.order.next_wakeup(time).is_some();
+        if needs_timer || state.order.is_ready(time, self.0.volume.limits().step_bytes) {
+            self.0.wake.notify_one();
         }
     }
 
@@ -418,28 +430,6 @@ impl FlushQueue {
 #[expect(clippy::disallowed_methods, reason = "pauses of the threads, and a metric of the disk")]
 fn now() -> Instant {
     Instant::now()
-}
-
-fn push(queue: &mut TopicTurns<Arc<Log>>, log: Arc<Log>) {
-    queue.push(log.partition().topic.clone(), log.is_awaited(), log);
-}
-
-fn is_chores_turn(state: &State<Log>) -> bool {
-    state.turns % CHORE_TURNS == CHORE_TURNS - 1
-        && !state.chores.is_empty()
-        && state.chore_pace.paused_until(now()).is_none()
-}
-
-/// A backlog gets one thread even while other flushes wait, so that neither kind starves.
-fn next_flush(state: &mut State<Log>) -> Option<(Arc<Log>, Task)> {
-    let threads_max = if state.flushes.is_empty() { BACKLOG_THREADS_MAX } else { 1 };
-    if state.backlog_threads < threads_max
-        && let Some(log) = state.backlogs.pop()
-    {
-        state.backlog_threads += 1;
-        return Some((log, Task::FlushBacklog));
-    }
-    state.flushes.pop().map(|log| (log, Task::Flush))
 }
 
 fn are_log_starts_due(state: &mut State<Log>) -> bool {

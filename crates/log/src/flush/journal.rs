@@ -59,9 +59,6 @@ const SYNC_THREADS: usize = 8;
 /// How often a write that waits for the journal checks whether a reset has begun.
 const RESET_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Near the disk's cap, a larger flush syncs its segment. That costs the file system about this many extra bytes.
-const FLUSH_BYTES_NEAR_CAP: u64 = 8 << 10;
-
 /// Decides which flushes use the journal. It writes their bytes twice, which pays only for small ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JournalLimits {
@@ -205,10 +202,8 @@ impl Journal {
 
     /// Whether the journal takes the flush that extends a segment of `partition` from `tail` to `size` bytes.
     pub(crate) fn takes(&self, partition: PartitionId, tail: &FlushedTail, size: u64) -> bool {
-        let JournalLimits { mut flush_bytes_max, unsynced_bytes_max, .. } = self.limits;
-        if self.dir.throughput.is_near_cap() {
-            flush_bytes_max = flush_bytes_max.min(FLUSH_BYTES_NEAR_CAP);
-        }
+        let JournalLimits { flush_bytes_max, unsynced_bytes_max, .. } = self.limits;
+        let flush_bytes_max = flush_bytes_max.min(self.dir.volume().limits().journal_bytes);
         // The replicas of a partition sync at the same sizes, so that a producer waits once and not for each. Partitions
         // that grow alike sync at different ones (Fibonacci hashing), or they would all wait for the disk together.
         let shift = u64::from(partition.0.cast_unsigned()) * (unsynced_bytes_max * 618 / 1_000);
@@ -271,10 +266,7 @@ impl Journal {
         }
         let written = write_all_at(file.handle.as_ref(), bytes, position).describe("write", &self.path);
         written.inspect_err(|_| file.stale_end = file.stale_end.max(end))?;
-        self.dir
-            .throughput
-            .measure(end - position, self.dir.has_burst(), || self.sync(file.handle.as_ref()))
-            .0?;
+        self.dir.volume().measure(end - position, || self.sync(file.handle.as_ref()))?;
         file.laps.current.end = end;
         Ok(WriteOutcome::Durable)
     }

@@ -3,16 +3,15 @@
 //! The queues take the type of a log as the parameter `L` and do not depend on `Log`, because a log that has
 //! moved refers to the queues of its new directory.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-use klamm_types::DurationHistogram;
+use klamm_schedule::FlushOrder;
+use klamm_types::{DurationHistogram, TopicName};
 use parking_lot::{Condvar, Mutex};
 
-use crate::flush::chore_pace::ChorePace;
+use crate::disk::volume::Volume;
 use crate::flush::journal::{Journal, OldFrames};
-use crate::flush::topic_turns::TopicTurns;
 
 /// The queues of one flusher, and the signals that wake its threads.
 pub(crate) struct Queues<L> {
@@ -23,20 +22,15 @@ pub(crate) struct Queues<L> {
     /// Wakes the thread that writes the journal.
     pub(super) wake_journal: Condvar,
     pub(super) durations: DurationHistogram,
-    /// Held during the checkpoint of a log with a backlog, which occupies its thread for long.
-    pub(super) long_checkpoint: Mutex<()>,
+    pub(super) volume: Arc<Volume>,
 }
 
 pub(super) struct State<L> {
-    /// Flushes of the logs' own files; each log at most once.
-    pub(super) flushes: TopicTurns<Arc<L>>,
+    /// The work on the logs' own files. Each log has at most one flush or writeback here, and one chore.
+    pub(super) order: FlushOrder<TopicName, Job<L>>,
     /// Requested flushes that are small enough for the journal, the file through which many logs share one
     /// sync.
     pub(super) small_flushes: Vec<Arc<L>>,
-    /// Flushes of logs with a backlog. They take turns, one step each.
-    pub(super) backlogs: TopicTurns<Arc<L>>,
-    /// How many threads work on a backlog.
-    pub(super) backlog_threads: usize,
     /// How often the journal's thread, and any other thread, has taken work.
     pub(super) journal_turns: u64,
     pub(super) turns: u64,
@@ -51,9 +45,6 @@ pub(super) struct State<L> {
     pub(super) flushes_log_starts: bool,
     /// Until then, the log starts that wait are left to collect.
     pub(super) log_starts_due: Option<Instant>,
-    /// Background work, done mostly when there are no such flushes; each log at most once.
-    pub(super) chores: VecDeque<(Arc<L>, Task)>,
-    pub(super) chore_pace: ChorePace,
     /// A thread waits for the end of the pause between two chores, so the others need not wake for it.
     pub(super) awaits_chore: bool,
     /// Flushes that no client waits for. The pacer thread requests them after a short pause; each log is here
@@ -63,13 +54,19 @@ pub(super) struct State<L> {
     pub(super) stopping: bool,
 }
 
-/// The kind of background work.
+pub(super) struct Job<L> {
+    pub(super) log: Arc<L>,
+    pub(super) task: Task,
+    /// What the log had to write when it was queued.
+    pub(super) unsynced_bytes: u64,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Task {
     /// The flushed end should move.
     Flush,
-    /// The same, for a log with a backlog.
-    FlushBacklog,
+    /// The bytes of a cached log should go to the disk.
+    WriteBack,
     /// The recovery point should move.
     Checkpoint,
     /// The log is idle and should close its files.
@@ -78,13 +75,11 @@ pub(crate) enum Task {
     Summarize,
 }
 
-impl<L> Default for Queues<L> {
-    fn default() -> Self {
+impl<L> Queues<L> {
+    pub(super) fn new(volume: Arc<Volume>) -> Self {
         let state = State {
-            flushes: TopicTurns::default(),
+            order: FlushOrder::default(),
             small_flushes: Vec::new(),
-            backlogs: TopicTurns::default(),
-            backlog_threads: 0,
             journal_turns: 0,
             turns: 0,
             uses_journal: false,
@@ -93,8 +88,6 @@ impl<L> Default for Queues<L> {
             log_starts: Vec::new(),
             flushes_log_starts: false,
             log_starts_due: None,
-            chores: VecDeque::new(),
-            chore_pace: ChorePace::default(),
             awaits_chore: false,
             soon: Vec::new(),
             pacer_stopping: false,
@@ -106,7 +99,7 @@ impl<L> Default for Queues<L> {
             pace: Condvar::new(),
             wake_journal: Condvar::new(),
             durations: DurationHistogram::default(),
-            long_checkpoint: Mutex::new(()),
+            volume,
         }
     }
 }

@@ -10,7 +10,7 @@ use parking_lot::{Condvar, FairMutex, FairMutexGuard, Mutex, MutexGuard, RwLock}
 
 use crate::damage::segment_list::StoredList;
 use crate::error::StorageError;
-use crate::flush::backlog::Counted;
+use crate::flush::backlog::LogBacklog;
 use crate::flush::journal::Journal;
 use crate::segment::Segment;
 
@@ -18,6 +18,8 @@ use crate::segment::Segment;
 const REQUESTED: u8 = 1;
 /// The log is in a queue of the flusher, or one of its threads flushes it.
 const IN_FLUSHER: u8 = 2;
+/// A writeback was requested and has not started. A flush covers it too.
+const WRITE_BACK: u8 = 4;
 
 /// What a flush must do besides syncing the active segment.
 #[derive(Debug, Default)]
@@ -93,11 +95,11 @@ pub(crate) struct FlushState {
     /// The newest leader epoch in `leader-epoch-checkpoint`; -1 if there is none. Changes only under
     /// `running`.
     stored_epoch: AtomicI32,
-    /// [`REQUESTED`] and [`IN_FLUSHER`].
+    /// [`REQUESTED`], [`WRITE_BACK`] and [`IN_FLUSHER`].
     request: AtomicU8,
     /// The batches that were appended since a requested flush last began.
     new_batches: AtomicU64,
-    pub(super) backlog: Mutex<Option<Counted>>,
+    pub(super) backlog: LogBacklog,
     pub(super) is_awaited: AtomicBool,
     /// A deferred flush was requested and has not been passed on.
     soon: AtomicBool,
@@ -129,7 +131,7 @@ impl FlushState {
             stored_epoch: AtomicI32::default(),
             request: AtomicU8::default(),
             new_batches: AtomicU64::default(),
-            backlog: Mutex::default(),
+            backlog: LogBacklog::default(),
             is_awaited: AtomicBool::new(true),
             soon: AtomicBool::default(),
             chore_requested: AtomicBool::default(),
@@ -159,7 +161,18 @@ impl FlushState {
         self.request.fetch_or(REQUESTED | IN_FLUSHER, Ordering::AcqRel) & IN_FLUSHER == 0
     }
 
-    pub(crate) fn on_appended(&self, batches: usize) {
+    /// Like [`request`](Self::request), for a writeback.
+    pub(crate) fn request_write_back(&self) -> bool {
+        self.request.fetch_or(WRITE_BACK | IN_FLUSHER, Ordering::AcqRel) & IN_FLUSHER == 0
+    }
+
+    /// Whether a flush was requested, and not only a writeback.
+    pub(crate) fn is_requested(&self) -> bool {
+        self.request.load(Ordering::Acquire) & REQUESTED != 0
+    }
+
+    pub(crate) fn on_appended(&self, batches: usize, bytes: u64) {
+        self.backlog.on_appended(bytes);
         self.new_batches.fetch_add(batches as u64, Ordering::Release);
     }
 
@@ -170,8 +183,14 @@ impl FlushState {
     /// Called before a requested flush reads the log end. A later request needs another flush. Returns the number of
     /// new batches.
     pub(crate) fn start_requested(&self) -> u64 {
-        self.request.fetch_and(!REQUESTED, Ordering::AcqRel);
+        self.request.fetch_and(!(REQUESTED | WRITE_BACK), Ordering::AcqRel);
+        self.backlog.on_flush_begun();
         self.new_batches.swap(0, Ordering::AcqRel)
+    }
+
+    pub(crate) fn start_write_back(&self) {
+        self.request.fetch_and(!WRITE_BACK, Ordering::AcqRel);
+        self.backlog.on_flush_begun();
     }
 
     /// Called after a requested flush. Returns whether the caller must queue the log again, for a request

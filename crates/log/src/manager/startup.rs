@@ -174,7 +174,8 @@ impl LogManager {
         let (lock, properties) = locked;
         let mut siblings = Siblings::read(fs, path)?;
         let clean_shutdown = CleanShutdown::take(fs, path)?;
-        let dir = LogDir::for_partitions(Arc::clone(&self.fs), path, Arc::clone(&self.files));
+        let dir =
+            LogDir::for_partitions(Arc::clone(&self.fs), path, Arc::clone(&self.files), self.options.rating);
         if clean_shutdown.is_some() {
             // A clean shutdown removes the journal. If one is left, a version without journals has run since
             // the crash and may have changed the segments, so the journal must not be replayed.
@@ -269,7 +270,7 @@ impl LogManager {
         }
         let points_lost = points_lost && !restore_recovery_points(&dir, &logs, &unopened)?;
         dir.check()?;
-        let flusher = Flusher::start("klamm-flush", self.options.flush_threads_per_dir, Some(&journal))
+        let flusher = Flusher::start("klamm-flush", self.options.flush_threads_per_dir, &dir, Some(&journal))
             .describe("start threads for", dir.path())?;
         let siblings = Mutex::new(siblings);
         let content = DirContent { clean_shutdown, journal: replayed, logs: starts, strays, missing };

@@ -320,7 +320,7 @@ impl LogWriter<'_> {
         self.remember_log_end(last.header.next_offset(), &active, position);
         self.offsets.note_append(now);
         Offsets::store(&self.offsets.log_end, last.header.next_offset());
-        self.flush.on_appended(ready.len());
+        self.flush.on_appended(ready.len(), bytes);
         self.check_invariants();
         Ok(())
     }

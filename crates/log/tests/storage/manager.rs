@@ -303,7 +303,7 @@ fn what_is_wanted_soon_is_flushed_soon_and_at_the_latest_with_the_end() {
     manager.flush_queue(&log).unwrap().request(&log);
     assert!(log.wait_flushed(end, Duration::from_secs(60)));
     let log = create(&manager, 1);
-    let flusher = Flusher::start("soon", 1, None).unwrap();
+    let flusher = Flusher::start("soon", 1, log.log_dir(), None).unwrap();
     for _ in 0..100 {
         append(&log).unwrap();
         flusher.queue().request_soon(&log);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use klamm_broker::BrokerConfig;
 use klamm_broker::replication::fetcher::FetcherConfig;
+use klamm_broker::{BrokerConfig, Rating};
 use klamm_broker_coordinators::{
     CoordinatorsConfig, DeadLetterConfig, GroupCoordinatorConfig, InternalTopicConfig,
     ShareCoordinatorConfig, TransactionCoordinatorConfig,
@@ -437,12 +437,17 @@ pub(crate) fn broker(
     open_files_max: usize,
 ) -> BrokerConfig {
     let settings = &config.settings;
+    let stated = |key| Some(settings.unsigned(key)).filter(|value| *value > 0);
     BrokerConfig {
         properties: settings.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         replica_lag_time_max_ms: settings.get(keys::REPLICA_LAG_TIME_MAX_MS),
         // This is page cache. Linux starts to write it back by itself at a tenth of the memory.
         disk_backlog_bytes: (memory.bytes / 12 / config.log_dirs.len().max(1) as u64)
             .clamp(16 << 20, 2 << 30),
+        disk_rating: Rating {
+            bytes_per_second: stated(keys::KLAMM_DISK_BYTES_PER_SECOND),
+            iops: stated(keys::KLAMM_DISK_IOPS),
+        },
         disk_hang_timeout_ms: Some(number::<u32>(settings, keys::KLAMM_DISK_HANG_TIMEOUT_MS))
             .filter(|millis| *millis > 0)
             .map(|millis| millis.max(HANG_TIMEOUT_LEAST_MS)),

@@ -1,5 +1,5 @@
-//! Holds a follower's fetches while its disk has too large a backlog, or is demoted. That keeps it out of the in-sync
-//! set, which it could only join by fetching.
+//! Holds a follower's fetches while it waits for a turn of its disk, or while that is demoted. The latter keeps it out of
+//! the in-sync set, which it could only join by fetching.
 
 use crate::effect::Effect;
 

@@ -136,6 +136,10 @@ impl LogFile for TimedFile {
         self.calls.sync(|| self.inner.sync_prefix(len))
     }
 
+    fn write_back(&self, range: Range<u64>) -> io::Result<()> {
+        self.calls.sync(|| self.inner.write_back(range))
+    }
+
     fn as_std_file(&self) -> Option<&std::fs::File> {
         self.inner.as_std_file()
     }

@@ -425,9 +425,6 @@ impl Job {
         }
         let first_sequence =
             if is_transactional { self.first_in_transaction(first_sequence) } else { first_sequence };
-        if let Some(pause) = partition.producer_pause(self.bytes) {
-            self.context.session.mute(pause);
-        }
         let config = partition.log().config();
         let admitted =
             Admitted { partition, records, options: AppendOptions { first_sequence, origin, ..*options } };

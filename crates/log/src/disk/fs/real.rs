@@ -187,6 +187,10 @@ impl LogFile for RealFile {
         klamm_os::sync_prefix(&self.0, len)
     }
 
+    fn write_back(&self, range: Range<u64>) -> io::Result<()> {
+        klamm_os::write_back(&self.0, range)
+    }
+
     fn as_std_file(&self) -> Option<&File> {
         Some(&self.0)
     }

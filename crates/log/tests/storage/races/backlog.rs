@@ -11,11 +11,15 @@ use klamm_types::Offset;
 use super::bed::{Disk, NOW, append, create, eventually, large_batch};
 use super::hooked_fs::Moment;
 
-/// Appends 24 MB, which is a backlog on any disk.
+/// Appends 24 MB, which takes several steps on a disk that was idle.
 fn burst(log: &Log) {
     for _ in 0..80 {
         append(log, large_batch(300_000)).unwrap();
     }
+}
+
+fn unwritten_bytes(log: &Log) -> u64 {
+    log.log_dir().volume().backlog().unwritten_bytes
 }
 
 #[test]
@@ -37,7 +41,6 @@ fn each_step_of_a_backlog_survives_a_power_cut() {
         }
         assert!(ends.len() > 3, "segments of {segment_bytes}: {ends:?}");
         assert_eq!(disk.cut(&CrashPlan::nothing_pending()).open().0.log_end_offset(), Offset(80));
-        assert_eq!(log.log_dir().backlog_bytes(), 0);
     }
 }
 
@@ -86,13 +89,13 @@ fn one_request_flushes_a_whole_backlog_also_after_a_truncation() {
     let disk = Disk::new(LogConfig { segment_bytes: 5_000_000, ..LogConfig::default() });
     let (log, _) = disk.open();
     burst(&log);
-    assert!(log.flush_step().unwrap() && log.log_dir().backlog_bytes() > 0);
+    assert!(log.flush_step().unwrap());
     log.truncate_to(Offset(40), NOW).unwrap();
     burst(&log);
-    let flusher = Flusher::start("flush", 2, None).unwrap();
+    let flusher = Flusher::start("flush", 2, log.log_dir(), None).unwrap();
     flusher.queue().request(&log);
     assert!(log.wait_flushed(Offset(120), Duration::from_secs(60)));
-    eventually(|| log.log_dir().backlog_bytes() == 0);
+    eventually(|| unwritten_bytes(&log) == 0);
     assert_eq!(disk.cut(&CrashPlan::nothing_pending()).open().0.log_end_offset(), Offset(120));
 }
 
@@ -109,7 +112,7 @@ fn an_awaited_backlog_does_not_wait_for_a_turn_of_each_other_one() {
         let order = Arc::clone(&order);
         log.set_flush_listener(FlushListener(Arc::new(move |_| order.lock().unwrap().push(number))));
     }
-    let flusher = Flusher::start("flush", 1, None).unwrap();
+    let flusher = Flusher::start("flush", 1, logs[0].log_dir(), None).unwrap();
     // The thread cannot get past its first step until all logs are queued.
     let held = order.lock().unwrap();
     logs.iter().for_each(|log| flusher.queue().request(log));
@@ -120,23 +123,51 @@ fn an_awaited_backlog_does_not_wait_for_a_turn_of_each_other_one() {
     assert!(steps > 1 && !order[2 * steps + 1..].contains(&6), "{order:?}");
 }
 
+/// Bytes that stayed in the count would hold up the volume's producers forever.
 #[test]
-fn only_a_burst_of_acknowledged_records_exempts_an_awaited_log_from_small_steps() {
-    for (bursts, is_burst_awaited, is_cut) in [(2, false, true), (3, false, false), (3, true, true)] {
+fn requested_bytes_count_as_unwritten_until_their_flush_ends_in_any_way() {
+    let endings: [fn(&Disk, &Log); 3] = [
+        |_, _| {},
+        |_, log| _ = log.truncate_to(Offset::ZERO, NOW).unwrap(),
+        |disk, _| disk.fs.add_fault(FaultRule::always(Operation::SyncData, FaultKind::Io)),
+    ];
+    for ending in endings {
         let disk = Disk::new(LogConfig::default());
         let manager = disk.manage();
-        let logs: Vec<_> =
-            (0..=bursts).map(|number| create(&manager, number, &LogConfig::default())).collect();
-        for log in &logs[1..] {
-            burst(log);
-            log.set_awaited(is_burst_awaited);
-            assert!(log.backlog_bytes() > 0);
-        }
-        for _ in 0..20 {
-            append(&logs[0], large_batch(300_000)).unwrap();
-        }
-        assert_eq!(logs[0].flush_step().unwrap(), is_cut, "{bursts} bursts, awaited: {is_burst_awaited}");
+        let [first, log] = [0, 1].map(|number| create(&manager, number, &LogConfig::default()));
+        let (release, held) = mpsc::channel::<()>();
+        let held = Mutex::new(held);
+        first.set_flush_listener(FlushListener(Arc::new(move |_| _ = held.lock().unwrap().recv())));
+        let flusher = Flusher::start("flush", 1, log.log_dir(), None).unwrap();
+        append(&first, large_batch(100)).unwrap();
+        flusher.queue().request(&first);
+        assert!(first.wait_flushed(Offset(1), Duration::from_secs(60)));
+        burst(&log);
+        flusher.queue().request_soon(&log);
+        assert_eq!(unwritten_bytes(&log), first.size_bytes() + log.size_bytes());
+        ending(&disk, &log);
+        drop(release);
+        eventually(|| unwritten_bytes(&log) == 0);
     }
+}
+
+#[test]
+fn a_cached_log_is_written_back_without_a_sync() {
+    let disk = Disk::new(LogConfig { write_caching: true, segment_bytes: 5_000_000, ..LogConfig::default() });
+    let (log, _) = disk.open();
+    let flusher = Flusher::start("flush", 2, log.log_dir(), None).unwrap();
+    let syncs = disk.fs.calls(Operation::SyncData);
+    let written = || log.log_dir().volume().backlog().flushed_bytes;
+    append(&log, large_batch(100_000)).unwrap();
+    flusher.queue().write_back_if_due(&log);
+    assert_eq!((unwritten_bytes(&log), written()), (0, 0), "so little is left to the kernel");
+    burst(&log);
+    flusher.queue().write_back_if_due(&log);
+    eventually(|| written() == log.size_bytes());
+    assert_eq!((disk.fs.calls(Operation::SyncData), log.flushed_end_offset()), (syncs, Offset::ZERO));
+    flusher.queue().request(&log);
+    assert!(log.wait_flushed(Offset(81), Duration::from_secs(60)));
+    assert_eq!(disk.cut(&CrashPlan::nothing_pending()).open().0.log_end_offset(), Offset(81));
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn saturate(disk: &Disk, log: &Log) {
         append(log, large_batch(500_000)).unwrap();
         disk.hooks.within(Moment::Sync, ".log", || std::thread::sleep(Duration::from_millis(250)));
         log.flush().unwrap();
-        log.log_dir().reached_throughput_cap().is_some()
+        log.log_dir().volume().reached_cap().is_some()
     });
 }
 

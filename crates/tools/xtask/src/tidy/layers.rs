@@ -20,6 +20,7 @@ const TYPES: &str = "klamm-types";
 const RECORD: &str = "klamm-record";
 const PB: &str = "klamm-pb";
 const SCHEMA: &str = "klamm-schema";
+const SCHEDULE: &str = "klamm-schedule";
 const CONFIG: &str = "klamm-config";
 const METADATA: &str = "klamm-metadata";
 const PROTOCOL: &str = "klamm-protocol";
@@ -52,11 +53,12 @@ const PROTOGEN: &str = "klamm-protogen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 34] = [
+const TABLE: [Row; 35] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
     row(SCHEMA, 0, &[]),
+    row(SCHEDULE, 0, &[]),
     row(CONFIG, 1, &[TYPES]),
     row(METADATA, 1, &[TYPES, PB]),
     row(PROTOCOL, 1, &[TYPES, RECORD]),
@@ -65,15 +67,15 @@ const TABLE: [Row; 34] = [
     row(COORDINATOR, 2, &[TYPES, RECORD, PROTOCOL, METADATA]),
     // Not pure, but below all crates that use the operating system.
     row(OS, 2, &[]),
-    row(LOG, 3, &[OS, TYPES, RECORD, CONFIG]),
+    row(LOG, 3, &[OS, TYPES, RECORD, SCHEDULE, CONFIG]),
     row(SECURITY, 3, &[TYPES, CONFIG, METADATA]),
     row(TIER, 4, &[TYPES, RECORD, PB, METADATA, LOG]),
     row(RPC, 4, &[OS, TYPES, PB]),
     row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PB, CONFIG, PROTOCOL]),
     // A tool that drives the layers below it; nothing but tests may use it.
-    row(SIM, 5, &[TYPES, RECORD, PB, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR, LOG, TIER]),
+    row(SIM, 5, &[TYPES, RECORD, PB, SCHEDULE, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR, LOG, TIER]),
     row(CONTROLLER, 5, &[OS, TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
-    row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, TIER, RPC, PB]),
+    row(BROKER, 5, &[OS, TYPES, RECORD, SCHEDULE, CONFIG, METADATA, REPLICA, LOG, SECURITY, TIER, RPC, PB]),
     row(REGISTRY, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
     row(MIRROR, 5, &[TYPES, RECORD, CONFIG, PROTOCOL, CLIENT]),
     row(PERF, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
@@ -89,6 +91,7 @@ const TABLE: [Row; 34] = [
         &[
             OS,
             TYPES,
+            SCHEDULE,
             SCHEMA,
             RECORD,
             PB,
@@ -165,8 +168,8 @@ const TABLE: [Row; 34] = [
 const TESTS_MAY_USE: [&str; 4] = [TYPES, RECORD, LOG, CODEGEN];
 
 /// The crates without a runtime, files, sockets, clocks or randomness.
-pub(super) const PURE: [&str; 10] =
-    [TYPES, RECORD, PB, SCHEMA, CONFIG, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR];
+pub(super) const PURE: [&str; 11] =
+    [TYPES, RECORD, PB, SCHEMA, SCHEDULE, CONFIG, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR];
 
 /// Checks the dependency tables of all members.
 pub(super) fn check(workspace: &Workspace) -> Vec<Finding> {

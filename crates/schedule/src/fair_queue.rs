@@ -1,4 +1,4 @@
-//! The order in which waiting connections get a resource. This has no clock and no I/O.
+//! The order in which waiting connections get a resource.
 //!
 //! Listeners get equal shares. So do the users of a listener, the client ids of a user, and the connections of a
 //! client id. A crowd therefore competes mostly with itself.
@@ -20,26 +20,26 @@ const ALLOWANCE_CREDITS: i128 = 4;
 const ON_CREDIT_MAX: usize = 16;
 
 /// Numbers for a connection's listener, for its user on that listener, and for its client id under that user.
-pub(crate) type SharePath = [u64; 3];
+pub type SharePath = [u64; 3];
 
 /// What one connection has had from one queue.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Flow {
-    pub(crate) path: SharePath,
+pub struct Flow {
+    pub path: SharePath,
     /// The virtual time of its last entry. A new flow has no credit, or a stream of new ones could starve the others.
     finish: Option<i128>,
     /// What one of its requests usually costs. A request may need many entries.
-    pub(crate) request_cost: Option<u64>,
+    pub request_cost: Option<u64>,
 }
 
 impl Flow {
-    pub(crate) fn new(path: SharePath) -> Self {
+    pub fn new(path: SharePath) -> Self {
         Self { path, finish: None, request_cost: None }
     }
 
     /// The flow was served while no other one waited. It gets its full credit, and so stays ahead of a crowd that
     /// arrives later.
-    pub(crate) fn on_served_at_once(&mut self) {
+    pub fn on_served_at_once(&mut self) {
         self.finish = Some(i128::MIN);
     }
 }
@@ -62,7 +62,7 @@ struct Queued<T> {
 }
 
 #[derive(Debug)]
-pub(crate) struct FairQueue<T> {
+pub struct FairQueue<T> {
     /// The most that a flow can save up, in the unit of the costs.
     credit: u64,
     /// The virtual time of the entry that was served last.
@@ -81,7 +81,7 @@ pub(crate) struct FairQueue<T> {
 }
 
 impl<T> FairQueue<T> {
-    pub(crate) fn new(credit: u64) -> Self {
+    pub fn new(credit: u64) -> Self {
         Self {
             credit,
             now: 0,
@@ -95,16 +95,16 @@ impl<T> FairQueue<T> {
         }
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Adds an entry. A flow has at most one at a time.
-    pub(crate) fn push(&mut self, flow: &mut Flow, cost: u64, item: T) {
+    pub fn push(&mut self, flow: &mut Flow, cost: u64, item: T) {
         let divisor = self.join(flow.path);
         let credit = if self.on_credit < ON_CREDIT_MAX { self.credit } else { 0 };
         let earliest = self.now.saturating_sub(divisor.saturating_mul(credit.into()));
@@ -127,11 +127,11 @@ impl<T> FairQueue<T> {
         self.entries.insert(rank, Queued { path: flow.path, cost, request_cost, is_on_credit, item });
     }
 
-    pub(crate) fn first(&self) -> Option<&T> {
+    pub fn first(&self) -> Option<&T> {
         self.entries.get(&self.next_rank()?).map(|entry| &entry.item)
     }
 
-    pub(crate) fn pop(&mut self) -> Option<T> {
+    pub fn pop(&mut self) -> Option<T> {
         let rank = self.next_rank()?;
         let is_in_order = self.entries.keys().next() == Some(&rank);
         let Queued { path, cost, request_cost, is_on_credit, item } = self.entries.remove(&rank)?;

@@ -3,7 +3,7 @@
 //! The checkpoints of all logs are due at the same moment, and each needs several syncs. If they all began then, the
 //! flushes of producers would queue behind them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The longest time between the starts of two chores.
 const PAUSE_MAX: Duration = Duration::from_millis(40);
@@ -13,29 +13,28 @@ const SPREAD: Duration = Duration::from_secs(30);
 const IN_DEMAND: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
-pub(super) struct ChorePace {
-    last_flush: Option<Instant>,
-    next_start: Option<Instant>,
+pub(crate) struct ChorePace {
+    last_flush: Option<Duration>,
+    next_start: Option<Duration>,
     /// By when the chores that wait should have begun; `None` if the last one has left none behind.
-    deadline: Option<Instant>,
+    deadline: Option<Duration>,
 }
 
 impl ChorePace {
-    pub(super) fn on_flush(&mut self, now: Instant) {
+    pub(crate) fn on_flush(&mut self, now: Duration) {
         self.last_flush = Some(now);
     }
 
     /// Until when the next chore must wait; `None` if it may begin.
-    pub(super) fn paused_until(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn paused_until(&self, now: Duration) -> Option<Duration> {
         let until = self.next_start?.min(self.last_flush? + IN_DEMAND);
         (now < until).then_some(until)
     }
 
     /// A chore begins, and leaves `waiting` others in the queue.
-    pub(super) fn on_chore(&mut self, now: Instant, waiting: usize) {
+    pub(crate) fn on_chore(&mut self, now: Duration, waiting: usize) {
         let deadline = self.deadline.unwrap_or(now + SPREAD);
-        let share =
-            deadline.saturating_duration_since(now) / u32::try_from(waiting.max(1)).unwrap_or(u32::MAX);
+        let share = deadline.saturating_sub(now) / u32::try_from(waiting.max(1)).unwrap_or(u32::MAX);
         self.next_start = Some(now + share.min(PAUSE_MAX));
         self.deadline = (waiting > 0).then_some(deadline);
     }
@@ -45,13 +44,8 @@ impl ChorePace {
 mod tests {
     use super::*;
 
-    #[expect(clippy::disallowed_methods, reason = "only differences of times count")]
-    fn any_time() -> Instant {
-        Instant::now()
-    }
-
     /// How long it takes until `count` chores have begun.
-    fn time_of(pace: &mut ChorePace, start: Instant, count: usize, has_flushes: bool) -> Duration {
+    fn time_of(pace: &mut ChorePace, start: Duration, count: usize, has_flushes: bool) -> Duration {
         let mut now = start;
         for waiting in (0..count).rev() {
             if has_flushes {
@@ -60,13 +54,13 @@ mod tests {
             now = pace.paused_until(now).unwrap_or(now);
             pace.on_chore(now, waiting);
         }
-        now - start
+        now.saturating_sub(start)
     }
 
     #[test]
     fn chores_are_spread_but_any_number_of_them_begins_in_time() {
         let mut pace = ChorePace::default();
-        let start = any_time();
+        let start = Duration::ZERO;
         assert_eq!(time_of(&mut pace, start, 100_000, true), SPREAD);
         assert_eq!(time_of(&mut pace, start + SPREAD * 2, 101, true), PAUSE_MAX * 100);
     }
@@ -74,7 +68,7 @@ mod tests {
     #[test]
     fn chores_do_not_wait_on_a_disk_without_flushes() {
         let mut pace = ChorePace::default();
-        let start = any_time();
+        let start = Duration::ZERO;
         assert_eq!(time_of(&mut pace, start, 100, false), Duration::ZERO);
         pace.on_flush(start);
         assert_eq!(time_of(&mut pace, start, 100, false), IN_DEMAND);

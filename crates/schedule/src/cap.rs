@@ -13,36 +13,31 @@ const SYNC_TIME_MIN: Duration = Duration::from_millis(50);
 const LATENCY_FACTOR: u32 = 4;
 /// Smaller fsyncs may be slow for lack of IOPS, which the journal saves.
 const SYNC_BYTES_MIN: u64 = 128 << 10;
-/// The estimate is a moving average over this many periods ...
-const PERIODS_MIN: u64 = 4;
-/// ... or over as many as a burst has lasted, up to this number. The bytes that the kernel writes back by itself count
-/// only at their fsync, so some periods of a burst show too few bytes and later ones too many.
-const PERIODS_MAX: u64 = 64;
+/// The estimate is a moving average over this many periods.
+const PERIODS: u64 = 4;
 /// Appends at this percentage of the cap need all of it if they are written twice, with the file system's own writes.
 const NEAR_PERCENT: u64 = 40;
 /// With small fsyncs, the file system's own writes take the rest of the cap.
 const REACHED_PERCENT: u64 = 60;
 /// A disk that writes this percentage of its estimate has recovered from a stall, or was given more throughput.
 const REFUTED_PERCENT: u64 = 150;
-/// Nothing refutes a wrong estimate while the load stays the same, so the journal gets another try after this time.
+/// Nothing refutes a wrong estimate while the load stays the same. So it is dropped if no period shows it for this long.
 const AGE_MAX: Duration = Duration::from_mins(15);
 
 /// What a directory has done in about a second.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Period {
-    pub(super) length: Duration,
+pub(crate) struct Period {
+    pub(crate) length: Duration,
     /// The time in which at least one fsync was in progress.
-    pub(super) busy_time: Duration,
+    pub(crate) busy_time: Duration,
     /// The sum of the durations of all fsyncs.
-    pub(super) sync_time: Duration,
-    pub(super) syncs: u32,
+    pub(crate) sync_time: Duration,
+    pub(crate) syncs: u32,
     /// The duration of the quickest fsync, in this period or before it.
-    pub(super) latency: Duration,
+    pub(crate) latency: Duration,
     /// This includes the journal's copies.
-    pub(super) synced_bytes: u64,
-    pub(super) appended_bytes: u64,
-    /// Whether an fsync began during a burst.
-    pub(super) has_burst: bool,
+    pub(crate) synced_bytes: u64,
+    pub(crate) appended_bytes: u64,
 }
 
 impl Period {
@@ -66,46 +61,46 @@ impl Period {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Cap {
-    /// In bytes per second.
+pub(crate) struct Cap {
+    /// The operator's figure, which replaces the estimate. Both are in bytes per second.
+    stated: Option<u64>,
     estimate: Option<u64>,
     age: Duration,
-    burst_periods: u64,
     last: Period,
 }
 
 impl Cap {
-    pub(super) fn on_period(&mut self, period: &Period) {
-        let is_refuted =
-            |cap| !period.shows_cap() && period.exceeds(period.synced_bytes, cap, REFUTED_PERCENT);
-        self.age += period.length;
-        let is_old = self.estimate.is_some() && self.age > AGE_MAX;
-        if is_old || self.estimate.is_none_or(is_refuted) {
-            *self = Self::default();
-        }
+    pub(crate) fn new(stated: Option<u64>) -> Self {
+        Self { stated, ..Self::default() }
+    }
+
+    pub(crate) fn on_period(&mut self, period: &Period) {
         self.last = *period;
-        self.burst_periods = if period.has_burst { self.burst_periods + 1 } else { 0 };
-        if period.shows_cap() && !is_old {
+        self.age += period.length;
+        if period.shows_cap() {
             let synced = period.per_second(period.synced_bytes);
-            let cap = self.estimate.unwrap_or(synced);
-            let periods = self.burst_periods.clamp(PERIODS_MIN, PERIODS_MAX);
-            self.estimate = Some((cap * (periods - 1) + synced) / periods);
+            self.estimate = Some((self.estimate.unwrap_or(synced) * (PERIODS - 1) + synced) / PERIODS);
+            self.age = Duration::ZERO;
+        } else {
+            self.estimate.take_if(|cap| {
+                self.age > AGE_MAX || period.exceeds(period.synced_bytes, *cap, REFUTED_PERCENT)
+            });
         }
     }
 
-    pub(super) fn estimate(&self) -> Option<u64> {
-        self.estimate
+    fn estimate(&self) -> Option<u64> {
+        self.stated.or(self.estimate)
     }
 
-    pub(super) fn is_near(&self) -> bool {
-        self.estimate.is_some_and(|cap| self.last.exceeds(self.last.appended_bytes, cap, NEAR_PERCENT))
+    pub(crate) fn is_near(&self) -> bool {
+        self.estimate().is_some_and(|cap| self.last.exceeds(self.last.appended_bytes, cap, NEAR_PERCENT))
     }
 
     /// The estimate, if the disk was saturated in the last period.
-    pub(super) fn reached(&self) -> Option<u64> {
+    pub(crate) fn reached(&self) -> Option<u64> {
         let last = &self.last;
         let is_used_up = |cap| last.is_busy() && last.exceeds(last.synced_bytes, cap, REACHED_PERCENT);
-        self.estimate.filter(|cap| last.shows_cap() || is_used_up(*cap))
+        self.estimate().filter(|cap| last.shows_cap() || is_used_up(*cap))
     }
 }
 
@@ -126,7 +121,6 @@ mod tests {
             latency: Duration::from_millis(1),
             synced_bytes: synced_mb * MB,
             appended_bytes: appended_mb * MB,
-            has_burst: false,
         }
     }
 
@@ -168,20 +162,25 @@ mod tests {
         let stall = busy(1, 1, 2, 10);
         assert!(after([stall]).is_near());
         assert!(!after([stall, busy(1, 1_000, 10, 10)]).is_near());
-        for same_load in [busy(1, 1_000, 2, 2), busy(16, 10, 2, 2)] {
-            let mut cap = after([stall]);
-            let is_retried = (0..901).any(|_| {
-                cap.on_period(&same_load);
-                !cap.is_near()
-            });
-            assert!(is_retried, "{same_load:?}");
+        assert!(!after([stall].into_iter().chain([busy(1, 1_000, 2, 2); 901])).is_near());
+    }
+
+    #[test]
+    fn an_estimate_lasts_while_the_disk_confirms_it() {
+        let mut cap = Cap::default();
+        for _ in 0..2_000 {
+            cap.on_period(&busy(8, 50, 25, 18));
+            assert_eq!(cap.estimate(), Some(25 * MB));
         }
     }
 
-    /// The periods of a burst, each given as its number of seconds and the MB that each of them has synced.
-    fn burst(phases: &[(usize, u64)]) -> impl Iterator<Item = Period> {
-        let period = |synced_mb| Period { has_burst: true, ..busy(2, 10, synced_mb, 0) };
-        phases.iter().flat_map(move |(seconds, synced_mb)| std::iter::repeat_n(period(*synced_mb), *seconds))
+    #[test]
+    fn a_stated_cap_needs_no_saturation() {
+        let mut cap = Cap::new(Some(25 * MB));
+        cap.on_period(&busy(1, 1_000, 24, 12));
+        assert_eq!((cap.is_near(), cap.reached()), (true, Some(25 * MB)));
+        cap.on_period(&busy(1, 1_000, 10, 5));
+        assert_eq!((cap.is_near(), cap.reached()), (false, None));
     }
 
     #[test]
@@ -191,17 +190,8 @@ mod tests {
     }
 
     #[test]
-    fn the_estimate_is_the_mean_of_a_burst_that_the_kernel_writes_back() {
-        let estimate = |phases| after(burst(phases)).estimate().unwrap() / MB;
-        assert_eq!(estimate(&[(20, 25), (5, 5)]), 20);
-        assert_eq!(estimate(&[(20, 25), (15, 5), (10, 55)]), 24);
-        let uneven = [(1, 5), (1, 45)].repeat(100);
-        assert_eq!(estimate(&uneven), 25);
-    }
-
-    #[test]
-    fn an_estimate_that_a_burst_has_left_too_high_does_not_keep_the_journal() {
-        let mut cap = after(burst(&[(60, 48)]));
+    fn an_estimate_that_is_too_high_does_not_keep_the_journal() {
+        let mut cap = after([busy(2, 10, 48, 0)]);
         let twice_written = busy(8, 50, 23, 12);
         let seconds = (1..=60).find(|_| {
             cap.on_period(&twice_written);

@@ -1,0 +1,101 @@
+//! Times the writes of a log directory for its [scheduler](klamm_schedule), and publishes the limits that follow.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use klamm_schedule::{Backlog, Limits, Rating, Throughput};
+use parking_lot::Mutex;
+
+/// The load on the volume of one log directory. Appends and flushes read it without a lock.
+#[derive(Debug)]
+pub struct Volume {
+    started: Instant,
+    throughput: Mutex<Throughput>,
+    appended_bytes: AtomicU64,
+    /// The bytes whose flush is requested and has not ended.
+    unwritten_bytes: AtomicU64,
+    flushed_bytes: AtomicU64,
+    /// The fields of [`Limits`].
+    limits: [AtomicU64; 3],
+}
+
+impl Volume {
+    pub(crate) fn new(rating: Rating) -> Self {
+        let throughput = Throughput::new(Duration::ZERO, rating);
+        Self {
+            started: now(),
+            limits: fields_of(throughput.limits()).map(AtomicU64::new),
+            throughput: Mutex::new(throughput),
+            appended_bytes: AtomicU64::new(0),
+            unwritten_bytes: AtomicU64::new(0),
+            flushed_bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// The time for the scheduler.
+    pub fn now(&self) -> Duration {
+        now() - self.started
+    }
+
+    pub fn backlog(&self) -> Backlog {
+        Backlog {
+            unwritten_bytes: self.unwritten_bytes.load(Ordering::Relaxed),
+            bytes_max: self.limits().backlog_bytes,
+            flushed_bytes: self.flushed_bytes.load(Ordering::Relaxed),
+        }
+    }
+
+    /// The throughput in bytes per second, while it is the limit.
+    pub fn reached_cap(&self) -> Option<u64> {
+        self.throughput.lock().reached_cap(self.now())
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        let [backlog_bytes, step_bytes, journal_bytes] =
+            self.limits.each_ref().map(|limit| limit.load(Ordering::Relaxed));
+        Limits { backlog_bytes, step_bytes, journal_bytes }
+    }
+
+    pub(crate) fn on_appended(&self, bytes: u64) {
+        self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_flush_requested(&self, bytes: u64) {
+        self.unwritten_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_flushed(&self, bytes: u64) {
+        self.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.flushed_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Runs an fsync or a writeback of this many bytes.
+    pub(crate) fn measure<T>(&self, bytes: u64, write: impl FnOnce() -> T) -> T {
+        let mut throughput = self.throughput.lock();
+        let begun = self.now();
+        throughput.on_begun(begun);
+        drop(throughput);
+        let result = write();
+        let mut throughput = self.throughput.lock();
+        let ended = self.now();
+        throughput.on_ended(
+            ended,
+            ended.saturating_sub(begun),
+            bytes,
+            self.appended_bytes.load(Ordering::Relaxed),
+        );
+        for (limit, value) in self.limits.iter().zip(fields_of(throughput.limits())) {
+            limit.store(value, Ordering::Relaxed);
+        }
+        result
+    }
+}
+
+fn fields_of(Limits { backlog_bytes, step_bytes, journal_bytes }: Limits) -> [u64; 3] {
+    [backlog_bytes, step_bytes, journal_bytes]
+}
+
+#[expect(clippy::disallowed_methods, reason = "it measures the disk")]
+fn now() -> Instant {
+    Instant::now()
+}

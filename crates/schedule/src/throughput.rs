@@ -1,0 +1,248 @@
+//! Derives the limits of a volume from what it has been writing.
+//!
+//! The backlog and the fsyncs in flight follow the bytes that were written lately, in wall time. That never exceeds what
+//! the volume can sustain, whatever its caches and burst credits make single fsyncs look like. A limit that is too low
+//! grows with each write. Only the journal's choice needs the [cap](crate::cap).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::cap::{Cap, Period};
+
+/// Producers may be this far ahead of the volume, and followers half as far again.
+const BACKLOG: Duration = Duration::from_millis(1_500);
+/// This much writing is in fsyncs at once, since every other fsync on the volume queues behind it, Raft's too.
+const IN_FLIGHT: Duration = Duration::from_millis(125);
+/// Fsyncs end in groups, so the bytes in flight are the mean of this many such times.
+const IN_FLIGHT_MEAN: u32 = 4;
+/// The least that may be in flight. The least backlog is `IN_FLIGHT_MEAN` times as much.
+const IN_FLIGHT_BYTES_MIN: u64 = 2 << 20;
+/// A cached log is written back in pieces of at least the backlog's bound divided by this number, ...
+const WRITE_BACK_PART: u64 = 256;
+/// ... and of at least this size. With smaller ones, a volume would run out of IOPS before it runs out of bytes.
+const WRITE_BACK_BYTES_MIN: u64 = 256 << 10;
+/// An fsync of a segment costs about this many operations of the volume, and this many bytes of the file system's own.
+const SYNC_OPERATIONS: u64 = 3;
+const SYNC_OVERHEAD_BYTES: u64 = 8 << 10;
+/// The history has one entry for all writes that end within this time.
+const RESOLUTION: Duration = Duration::from_millis(20);
+/// A period of the cap ends with the first fsync that ends after this time.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// What the operator has stated about a volume.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Rating {
+    pub bytes_per_second: Option<u64>,
+    pub iops: Option<u64>,
+}
+
+/// How much may be asked of a volume now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Limits {
+    /// The producers' bound on the unwritten bytes.
+    pub backlog_bytes: u64,
+    /// The most that one fsync may write. Two such *steps* may be in flight.
+    pub step_bytes: u64,
+    /// The largest flush that may be written twice, through the journal.
+    pub journal_bytes: u64,
+}
+
+impl Limits {
+    /// How much a cached log collects before its bytes count as unwritten, and are written back.
+    pub fn write_back_bytes(self) -> u64 {
+        (self.backlog_bytes / WRITE_BACK_PART).max(WRITE_BACK_BYTES_MIN)
+    }
+}
+
+/// The writes of one volume.
+#[derive(Debug)]
+pub struct Throughput {
+    rating: Rating,
+    cap: Cap,
+    period: Period,
+    /// For each time at which writes have ended, the sum of all earlier ones.
+    history: VecDeque<(Duration, u64)>,
+    written_bytes: u64,
+    /// The sum of all appends when the period began.
+    appended_bytes: u64,
+    quickest_sync: Option<Duration>,
+    writes_in_progress: u32,
+    /// When `writes_in_progress` last changed. `period` covers the time until then.
+    changed_at: Duration,
+}
+
+impl Throughput {
+    pub fn new(now: Duration, rating: Rating) -> Self {
+        Self {
+            rating,
+            cap: Cap::new(rating.bytes_per_second),
+            period: Period::default(),
+            history: VecDeque::new(),
+            written_bytes: 0,
+            appended_bytes: 0,
+            quickest_sync: None,
+            writes_in_progress: 0,
+            changed_at: now,
+        }
+    }
+
+    /// An fsync or a writeback begins.
+    pub fn on_begun(&mut self, now: Duration) {
+        self.advance(now);
+        self.writes_in_progress += 1;
+    }
+
+    /// An fsync or a writeback of `bytes` has ended. `appended_bytes` is the sum of all appends so far.
+    pub fn on_ended(&mut self, now: Duration, took: Duration, bytes: u64, appended_bytes: u64) {
+        self.advance(now);
+        self.writes_in_progress -= 1;
+        // An fsync with nothing to write may not reach the disk.
+        if bytes > 0 {
+            self.quickest_sync = Some(self.quickest_sync.map_or(took, |quickest| quickest.min(took)));
+        }
+        if self.history.back().is_none_or(|(at, _)| now >= *at + RESOLUTION) {
+            self.history.push_back((now, self.written_bytes));
+        }
+        let kept = self.backlog_time();
+        while self.history.pop_front_if(|(at, _)| *at + kept < now).is_some() {}
+        self.written_bytes += bytes;
+        self.period.syncs += 1;
+        self.period.synced_bytes += bytes;
+        if self.period.length >= PERIOD {
+            self.period.appended_bytes = appended_bytes.saturating_sub(self.appended_bytes);
+            self.period.latency = self.quickest_sync.unwrap_or_default();
+            self.appended_bytes = appended_bytes;
+            self.cap.on_period(&std::mem::take(&mut self.period));
+        }
+    }
+
+    /// The limits as of the last write. They stay while the volume is idle.
+    pub fn limits(&self) -> Limits {
+        let mean = u64::from(IN_FLIGHT_MEAN);
+        let in_flight = self.written_within(self.in_flight_time() * IN_FLIGHT_MEAN) / mean;
+        Limits {
+            backlog_bytes: self.written_within(self.backlog_time()).max(IN_FLIGHT_BYTES_MIN * mean),
+            step_bytes: in_flight.max(IN_FLIGHT_BYTES_MIN) / 2,
+            journal_bytes: if self.cap.is_near() { self.journal_bytes_near_cap() } else { u64::MAX },
+        }
+    }
+
+    /// The volume's throughput in bytes per second, while it is the limit.
+    pub fn reached_cap(&self, now: Duration) -> Option<u64> {
+        self.cap.reached().filter(|_| self.period.length + now.saturating_sub(self.changed_at) < 2 * PERIOD)
+    }
+
+    /// The journal can use half of the throughput. Flushes with an fsync each get less than that if the file system's own
+    /// bytes exceed theirs, or if they use up the IOPS.
+    fn journal_bytes_near_cap(&self) -> u64 {
+        let Rating { bytes_per_second, iops } = self.rating;
+        let for_iops = bytes_per_second
+            .zip(iops)
+            .and_then(|(bytes, iops)| (bytes / 2 * SYNC_OPERATIONS).checked_div(iops));
+        for_iops.unwrap_or(0).max(SYNC_OVERHEAD_BYTES)
+    }
+
+    /// A disk with a high latency needs more in flight to be busy.
+    fn in_flight_time(&self) -> Duration {
+        IN_FLIGHT.max(2 * self.quickest_sync.unwrap_or_default())
+    }
+
+    fn backlog_time(&self) -> Duration {
+        BACKLOG.max(self.in_flight_time() * IN_FLIGHT_MEAN)
+    }
+
+    fn written_within(&self, time: Duration) -> u64 {
+        let older = self.history.partition_point(|(at, _)| *at + time < self.changed_at);
+        self.history.get(older).map_or(0, |(_, before)| self.written_bytes - before)
+    }
+
+    fn advance(&mut self, now: Duration) {
+        let elapsed = now.saturating_sub(std::mem::replace(&mut self.changed_at, now));
+        self.period.length += elapsed;
+        self.period.sync_time += elapsed * self.writes_in_progress;
+        if self.writes_in_progress > 0 {
+            self.period.busy_time += elapsed;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Keeps two steps in flight on a disk for this long. They end together. Returns how long the last ones took.
+    fn saturate(throughput: &mut Throughput, mib_per_second: u64, latency_ms: u64, millis: u64) -> Duration {
+        let end = throughput.changed_at + Duration::from_millis(millis);
+        loop {
+            let (begun, bytes) = (throughput.changed_at, 2 * throughput.limits().step_bytes);
+            let transfer = Duration::from_secs_f64(bytes as f64 / (mib_per_second * MIB) as f64);
+            let took = transfer.max(Duration::from_millis(latency_ms));
+            throughput.on_begun(begun);
+            throughput.on_ended(begun + took, took, bytes, throughput.written_bytes + bytes);
+            if begun + took >= end {
+                return took;
+            }
+        }
+    }
+
+    /// A volume whose first fsync was small.
+    fn volume(rating: Rating, latency_ms: u64) -> Throughput {
+        let mut throughput = Throughput::new(Duration::ZERO, rating);
+        let latency = Duration::from_millis(latency_ms);
+        throughput.on_begun(Duration::ZERO);
+        throughput.on_ended(latency, latency, 100, 100);
+        throughput
+    }
+
+    #[test]
+    fn the_limits_follow_the_volume_in_both_directions() {
+        let mut throughput = volume(Rating::default(), 1);
+        for rate in [25, 1_000, 25, 125] {
+            let took = saturate(&mut throughput, rate, 1, 20_000);
+            let seconds = throughput.limits().backlog_bytes as f64 / (rate * MIB) as f64;
+            assert!((1.4..1.8).contains(&seconds), "{seconds} s at {rate} MiB/s");
+            assert!((100..=170).contains(&took.as_millis()), "{took:?} at {rate} MiB/s");
+        }
+    }
+
+    #[test]
+    fn a_fast_volume_is_not_held_back_for_long_after_a_start() {
+        let mut throughput = volume(Rating::default(), 3);
+        let took = saturate(&mut throughput, 2_000, 3, 60);
+        assert!(took > Duration::from_millis(3), "the latency is still the limit");
+    }
+
+    #[test]
+    fn a_high_latency_is_not_taken_for_a_low_throughput() {
+        for latency_ms in [100, 400, 900] {
+            let mut throughput = volume(Rating::default(), latency_ms);
+            let took = saturate(&mut throughput, 200, latency_ms, 60_000);
+            assert!(took > Duration::from_millis(latency_ms), "{latency_ms} ms");
+            assert!(throughput.limits().backlog_bytes > 4 * throughput.limits().step_bytes);
+        }
+    }
+
+    #[test]
+    fn quick_fsyncs_of_a_light_load_raise_no_limit() {
+        let mut throughput = volume(Rating::default(), 1);
+        let before = throughput.limits();
+        for now in (1..100).map(|step| step * Duration::from_millis(400)) {
+            throughput.on_begun(now);
+            throughput.on_ended(now, Duration::ZERO, MIB, 0);
+        }
+        assert_eq!(throughput.limits(), before);
+    }
+
+    #[test]
+    fn near_the_cap_the_journal_takes_more_on_a_volume_with_few_iops() {
+        let journal_kib = |iops| {
+            let mut throughput = volume(Rating { bytes_per_second: Some(25 * MIB), iops }, 1);
+            assert_eq!(throughput.limits().journal_bytes, u64::MAX);
+            saturate(&mut throughput, 25, 1, 3_000);
+            throughput.limits().journal_bytes >> 10
+        };
+        assert_eq!([None, Some(30_000), Some(3_000), Some(600)].map(journal_kib), [8, 8, 12, 64]);
+    }
+}
