@@ -1,4 +1,4 @@
-//! Bursts with `acks=1` at several times the cap of the nodes' volumes must cause no failover and no loss.
+//! Bursts with `acks=1` at several times the cap of the nodes' volumes must only slow their producers.
 
 use std::fs;
 use std::time::Duration;
@@ -20,6 +20,8 @@ const CACHED: &[(&str, &str)] = &[("write.caching", "true")];
 /// Multiples of the cap, and seconds. Without backpressure, this leaves more than a GiB to write.
 const BACKFILL: &[(f64, u32)] = &[(3.0, 25)];
 const SPIKES: &[(f64, u32)] = &[(10.0, 1), (6.0, 4)];
+/// The backlog's bound, and what cached logs leave to the kernel.
+const ABSORBED_MAX: Duration = Duration::from_secs(4);
 
 #[ignore = "takes up to two minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -67,11 +69,13 @@ async fn run(test: &str, partitions: i32, configs: &[(&str, &str)], plan: &[(f64
     }
     let report = bursts.finish().await.unwrap();
     let share = report.accepted_bytes_per_second / CAP.bytes_per_second as f64;
-    let longest = report.quiet_latencies.last().unwrap();
-    eprintln!("{test}: {share:.1} times the cap was accepted; the quiet producer waited up to {longest:.1?}");
+    let p99 = report.quiet_latencies[report.quiet_latencies.len() * 99 / 100];
+    eprintln!("{test}: {share:.2} times the cap was accepted; the quiet producer's p99 was {p99:.0?}");
     assert_eq!(report.harm, Harm::default());
     assert_eq!(report.load_errors, 0);
-    assert!(share > 1.0, "the bursts did not exceed the cap");
+    assert!(share > 0.8, "the bursts did not saturate the volumes");
+    let absorbed = report.burst_time.mul_f64((share - 1.0).max(0.0)) / plan.len() as u32;
+    assert!(absorbed < ABSORBED_MAX, "each burst left the volumes {absorbed:.1?} of writing");
 }
 
 async fn create_topic(

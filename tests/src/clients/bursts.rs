@@ -52,6 +52,7 @@ pub struct BurstReport {
     pub harm: Harm,
     /// The rate from the start of each burst to its last acknowledgement.
     pub accepted_bytes_per_second: f64,
+    pub burst_time: Duration,
     /// The records of the load that have failed.
     pub load_errors: usize,
     /// Sorted, from the first burst to the end of the last pause.
@@ -155,6 +156,7 @@ impl Bursts {
         Ok(BurstReport {
             harm,
             accepted_bytes_per_second: self.accepted_bytes as f64 / self.burst_time.as_secs_f64(),
+            burst_time: self.burst_time,
             load_errors: self.load_errors,
             quiet_latencies,
         })
