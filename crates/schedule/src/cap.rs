@@ -9,10 +9,10 @@ use std::time::Duration;
 const BUSY_PERCENT_MIN: u32 = 90;
 /// ... and the mean fsync is this slow. Group commit keeps any disk busy, but with quick fsyncs.
 const SYNC_TIME_MIN: Duration = Duration::from_millis(50);
-/// The mean must also be this many times the quickest fsync so far, or the time is only the disk's latency.
+/// The mean must also be this many times the quick ones, or the time is only the disk's latency.
 const LATENCY_FACTOR: u32 = 4;
 /// Smaller fsyncs may be slow for lack of IOPS, which the journal saves.
-const SYNC_BYTES_MIN: u64 = 128 << 10;
+pub(crate) const SMALL_SYNC_BYTES: u64 = 128 << 10;
 /// The estimate is a moving average over this many periods.
 const PERIODS: u64 = 4;
 /// Appends at this percentage of the cap need all of it if they are written twice, with the file system's own writes.
@@ -33,7 +33,7 @@ pub(crate) struct Period {
     /// The sum of the durations of all fsyncs.
     pub(crate) sync_time: Duration,
     pub(crate) syncs: u32,
-    /// The duration of the quickest fsync, in this period or before it.
+    /// The duration of the quick fsyncs.
     pub(crate) latency: Duration,
     /// This includes the journal's copies.
     pub(crate) synced_bytes: u64,
@@ -48,7 +48,7 @@ impl Period {
     fn shows_cap(&self) -> bool {
         self.is_busy()
             && self.sync_time >= SYNC_TIME_MIN.max(self.latency * LATENCY_FACTOR) * self.syncs
-            && self.synced_bytes >= SYNC_BYTES_MIN * u64::from(self.syncs)
+            && self.synced_bytes >= SMALL_SYNC_BYTES * u64::from(self.syncs)
     }
 
     fn per_second(&self, bytes: u64) -> u64 {

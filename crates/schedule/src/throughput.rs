@@ -7,16 +7,17 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::cap::{Cap, Period};
+use crate::cap::{Cap, Period, SMALL_SYNC_BYTES};
 
 /// Producers may be this far ahead of the volume, and followers half as far again.
 const BACKLOG: Duration = Duration::from_millis(1_500);
 /// This much writing is in fsyncs at once, since every other fsync on the volume queues behind it, Raft's too.
-const IN_FLIGHT: Duration = Duration::from_millis(125);
+const IN_FLIGHT: Duration = Duration::from_millis(60);
 /// Fsyncs end in groups, so the bytes in flight are the mean of this many such times.
 const IN_FLIGHT_MEAN: u32 = 4;
-/// The least that may be in flight. The least backlog is `IN_FLIGHT_MEAN` times as much.
-const IN_FLIGHT_BYTES_MIN: u64 = 2 << 20;
+const BACKLOG_BYTES_MIN: u64 = 8 << 20;
+/// One step covers what flushes through the journal leave unsynced in a segment.
+const STEP_BYTES_MIN: u64 = 768 << 10;
 /// A cached log is written back in pieces of at least the backlog's bound divided by this number, ...
 const WRITE_BACK_PART: u64 = 256;
 /// ... and of at least this size. With smaller ones, a volume would run out of IOPS before it runs out of bytes.
@@ -24,6 +25,8 @@ const WRITE_BACK_BYTES_MIN: u64 = 256 << 10;
 /// An fsync of a segment costs about this many operations of the volume, and this many bytes of the file system's own.
 const SYNC_OPERATIONS: u64 = 3;
 const SYNC_OVERHEAD_BYTES: u64 = 8 << 10;
+/// Near a stated cap, small flushes wait as long as the volume needs for this many bytes, but at most a twentieth of a second.
+const GATHERED_BYTES: u64 = 512 << 10;
 /// The history has one entry for all writes that end within this time.
 const RESOLUTION: Duration = Duration::from_millis(20);
 /// A period of the cap ends with the first fsync that ends after this time.
@@ -45,9 +48,16 @@ pub struct Limits {
     pub step_bytes: u64,
     /// The largest flush that may be written twice, through the journal.
     pub journal_bytes: u64,
+    /// How long a small flush that cannot use the journal waits for more appends, in microseconds.
+    pub gather_micros: u64,
 }
 
 impl Limits {
+    /// Whether a flush of this size first waits for more appends.
+    pub fn gathers(self, bytes: u64) -> bool {
+        self.gather_micros > 0 && self.journal_bytes < bytes && bytes < SMALL_SYNC_BYTES
+    }
+
     /// How much a cached log collects before its bytes count as unwritten, and are written back.
     pub fn write_back_bytes(self) -> u64 {
         (self.backlog_bytes / WRITE_BACK_PART).max(WRITE_BACK_BYTES_MIN)
@@ -65,7 +75,10 @@ pub struct Throughput {
     written_bytes: u64,
     /// The sum of all appends when the period began.
     appended_bytes: u64,
-    quickest_sync: Option<Duration>,
+    /// The time of the quick fsyncs.
+    latency: Option<Duration>,
+    /// Whether no other write has run beside the one that began last.
+    is_alone: bool,
     writes_in_progress: u32,
     /// When `writes_in_progress` last changed. `period` covers the time until then.
     changed_at: Duration,
@@ -80,7 +93,8 @@ impl Throughput {
             history: VecDeque::new(),
             written_bytes: 0,
             appended_bytes: 0,
-            quickest_sync: None,
+            latency: None,
+            is_alone: false,
             writes_in_progress: 0,
             changed_at: now,
         }
@@ -89,6 +103,7 @@ impl Throughput {
     /// An fsync or a writeback begins.
     pub fn on_begun(&mut self, now: Duration) {
         self.advance(now);
+        self.is_alone = self.writes_in_progress == 0;
         self.writes_in_progress += 1;
     }
 
@@ -98,7 +113,10 @@ impl Throughput {
         self.writes_in_progress -= 1;
         // An fsync with nothing to write may not reach the disk.
         if bytes > 0 {
-            self.quickest_sync = Some(self.quickest_sync.map_or(took, |quickest| quickest.min(took)));
+            // Only a small and lone one may raise the latency, or that would include the queue that it allows.
+            let may_raise = self.is_alone && bytes < SMALL_SYNC_BYTES;
+            let raised = |latency| if may_raise { latency + latency / 8 } else { latency };
+            self.latency = Some(self.latency.map_or(took, |latency| raised(latency).min(took)));
         }
         if self.history.back().is_none_or(|(at, _)| now >= *at + RESOLUTION) {
             self.history.push_back((now, self.written_bytes));
@@ -110,7 +128,7 @@ impl Throughput {
         self.period.synced_bytes += bytes;
         if self.period.length >= PERIOD {
             self.period.appended_bytes = appended_bytes.saturating_sub(self.appended_bytes);
-            self.period.latency = self.quickest_sync.unwrap_or_default();
+            self.period.latency = self.latency.unwrap_or_default();
             self.appended_bytes = appended_bytes;
             self.cap.on_period(&std::mem::take(&mut self.period));
         }
@@ -118,12 +136,16 @@ impl Throughput {
 
     /// The limits as of the last write. They stay while the volume is idle.
     pub fn limits(&self) -> Limits {
-        let mean = u64::from(IN_FLIGHT_MEAN);
-        let in_flight = self.written_within(self.in_flight_time() * IN_FLIGHT_MEAN) / mean;
+        let in_flight =
+            self.written_within(self.in_flight_time() * IN_FLIGHT_MEAN) / u64::from(IN_FLIGHT_MEAN);
+        // Not by an estimate: the wait would keep the rate too low to refute a wrong one.
+        let stated_cap = self.rating.bytes_per_second.filter(|_| self.cap.is_near());
         Limits {
-            backlog_bytes: self.written_within(self.backlog_time()).max(IN_FLIGHT_BYTES_MIN * mean),
-            step_bytes: in_flight.max(IN_FLIGHT_BYTES_MIN) / 2,
+            backlog_bytes: self.written_within(self.backlog_time()).max(BACKLOG_BYTES_MIN),
+            step_bytes: (in_flight / 2).max(STEP_BYTES_MIN),
             journal_bytes: if self.cap.is_near() { self.journal_bytes_near_cap() } else { u64::MAX },
+            gather_micros: stated_cap
+                .map_or(0, |cap| GATHERED_BYTES * 1_000_000 / cap.max(GATHERED_BYTES * 20)),
         }
     }
 
@@ -144,7 +166,7 @@ impl Throughput {
 
     /// A disk with a high latency needs more in flight to be busy.
     fn in_flight_time(&self) -> Duration {
-        IN_FLIGHT.max(2 * self.quickest_sync.unwrap_or_default())
+        IN_FLIGHT + 2 * self.latency.unwrap_or_default()
     }
 
     fn backlog_time(&self) -> Duration {
@@ -203,7 +225,7 @@ mod tests {
             let took = saturate(&mut throughput, rate, 1, 20_000);
             let seconds = throughput.limits().backlog_bytes as f64 / (rate * MIB) as f64;
             assert!((1.4..1.8).contains(&seconds), "{seconds} s at {rate} MiB/s");
-            assert!((100..=170).contains(&took.as_millis()), "{took:?} at {rate} MiB/s");
+            assert!((55..=90).contains(&took.as_millis()), "{took:?} at {rate} MiB/s");
         }
     }
 
@@ -222,6 +244,30 @@ mod tests {
             assert!(took > Duration::from_millis(latency_ms), "{latency_ms} ms");
             assert!(throughput.limits().backlog_bytes > 4 * throughput.limits().step_bytes);
         }
+    }
+
+    #[test]
+    fn a_latency_that_rises_later_is_learnt_from_small_fsyncs() {
+        let mut throughput = volume(Rating::default(), 1);
+        let latency = Duration::from_millis(150);
+        for begun in (1..50).map(|second| second * PERIOD) {
+            throughput.on_begun(begun);
+            throughput.on_ended(begun + latency, latency, 100, 0);
+        }
+        assert!(saturate(&mut throughput, 200, 150, 30_000) > latency);
+    }
+
+    #[test]
+    fn only_near_a_stated_cap_do_small_flushes_wait_for_more_appends() {
+        let limits = |mib: Option<u64>| {
+            let mut throughput = volume(Rating { bytes_per_second: mib.map(|mib| mib * MIB), iops: None }, 1);
+            saturate(&mut throughput, 25, 1, 3_000);
+            throughput.limits()
+        };
+        let waits =
+            [None, Some(1), Some(25), Some(50), Some(125)].map(|mib| limits(mib).gather_micros / 1_000);
+        assert_eq!(waits, [0, 50, 20, 10, 0]);
+        assert_eq!([100, 16 << 10, MIB].map(|bytes| limits(Some(25)).gathers(bytes)), [false, true, false]);
     }
 
     #[test]

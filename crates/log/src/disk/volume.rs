@@ -16,7 +16,7 @@ pub struct Volume {
     unwritten_bytes: AtomicU64,
     flushed_bytes: AtomicU64,
     /// The fields of [`Limits`].
-    limits: [AtomicU64; 3],
+    limits: [AtomicU64; 4],
 }
 
 impl Volume {
@@ -51,9 +51,9 @@ impl Volume {
     }
 
     pub(crate) fn limits(&self) -> Limits {
-        let [backlog_bytes, step_bytes, journal_bytes] =
+        let [backlog_bytes, step_bytes, journal_bytes, gather_micros] =
             self.limits.each_ref().map(|limit| limit.load(Ordering::Relaxed));
-        Limits { backlog_bytes, step_bytes, journal_bytes }
+        Limits { backlog_bytes, step_bytes, journal_bytes, gather_micros }
     }
 
     pub(crate) fn on_appended(&self, bytes: u64) {
@@ -91,8 +91,8 @@ impl Volume {
     }
 }
 
-fn fields_of(Limits { backlog_bytes, step_bytes, journal_bytes }: Limits) -> [u64; 3] {
-    [backlog_bytes, step_bytes, journal_bytes]
+fn fields_of(Limits { backlog_bytes, step_bytes, journal_bytes, gather_micros }: Limits) -> [u64; 4] {
+    [backlog_bytes, step_bytes, journal_bytes, gather_micros]
 }
 
 #[expect(clippy::disallowed_methods, reason = "it measures the disk")]

@@ -120,7 +120,16 @@ impl FlushQueue {
     /// listener and the flushed end offset report its completion. Repeated requests before it starts have no
     /// effect.
     pub fn request(&self, log: &Arc<Log>) {
-        log.flush.backlog.on_requested(log.log_dir().volume());
+        let volume = log.log_dir().volume();
+        log.flush.backlog.on_requested(volume);
+        if volume.limits().gathers(log.flush.backlog.counted_bytes()) {
+            self.defer(log)
+        } else {
+            self.request_now(log)
+        }
+    }
+
+    fn request_now(&self, log: &Arc<Log>) {
         if log.flush.request() {
             self.enqueue(Arc::clone(log), None);
         }
@@ -199,6 +208,10 @@ impl FlushQueue {
     /// after 2 ms and covers what was appended by then. It does not delay a [`request`](Self::request).
     pub fn request_soon(&self, log: &Arc<Log>) {
         log.flush.backlog.on_requested(log.log_dir().volume());
+        self.defer(log);
+    }
+
+    fn defer(&self, log: &Arc<Log>) {
         if log.flush.set_soon() {
             return;
         }
@@ -209,7 +222,7 @@ impl FlushQueue {
         }
     }
 
-    /// The loop of the pacer thread: waits for a deferred flush, pauses for `SOON`, and then requests all
+    /// The loop of the pacer thread: waits for a deferred flush, pauses for `SOON` or while small flushes gather, and then requests all
     /// deferred flushes as ordinary ones.
     fn pass_on(&self) {
         let mut state = self.lock();
@@ -219,14 +232,15 @@ impl FlushQueue {
             if state.soon.is_empty() {
                 return;
             }
-            self.0.pace.wait_while_for(&mut state, |state| !state.pacer_stopping, SOON);
+            let pause = SOON.max(Duration::from_micros(self.0.volume.limits().gather_micros));
+            self.0.pace.wait_while_for(&mut state, |state| !state.pacer_stopping, pause);
             let due = std::mem::take(&mut state.soon);
             MutexGuard::unlocked(&mut state, || {
                 for log in due {
                     // A request after this point may be too late for this flush, so it must count as a new
                     // one.
                     log.flush.clear_soon();
-                    self.request(&log);
+                    self.request_now(&log);
                 }
             });
         }
