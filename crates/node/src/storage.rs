@@ -178,7 +178,6 @@ fn format(
         node_id: config.node_id,
         directory_id: Uuid::new_v4(),
         quorum_id: identity.quorum_id,
-        is_closed_by_default: true,
     };
     let written = properties.write(fs, dir);
     written.map_err(|source| StorageError::Unusable { path: dir.to_owned(), source })?;

@@ -22,10 +22,6 @@ pub struct MetaProperties {
     /// The metadata quorum to which the directory's content belongs (`quorum.id`, which Kafka does not have);
     /// `None` until the node has applied any metadata.
     pub quorum_id: Option<QuorumId>,
-    /// Whether the version that created the directory refused open listeners by default (`closed.by.default`,
-    /// which Kafka does not have). A node with an older directory keeps its open listeners when it is
-    /// upgraded.
-    pub is_closed_by_default: bool,
 }
 
 impl MetaProperties {
@@ -57,23 +53,21 @@ impl MetaProperties {
             node_id: BrokerId(node_id),
             directory_id,
             quorum_id: quorum_id.transpose()?,
-            is_closed_by_default: property("closed.by.default") == Some("true"),
         }))
     }
 
     /// Replaces the file of `dir`. Durable on return.
     pub fn write(&self, fs: &dyn LogFs, dir: &Path) -> Result<(), LogError> {
         let path = dir.join(Self::FILE);
-        let Self { cluster_id, node_id, directory_id, quorum_id, is_closed_by_default } = self;
+        let Self { cluster_id, node_id, directory_id, quorum_id } = self;
         let (cluster_id, directory_id) = (escape(cluster_id), id_text(*directory_id));
         let mut text =
             format!("version=1\ncluster.id={cluster_id}\nnode.id={node_id}\ndirectory.id={directory_id}\n");
         if let Some(quorum_id) = quorum_id {
             text.push_str(&format!("quorum.id={quorum_id}\n"));
         }
-        if *is_closed_by_default {
-            text.push_str("closed.by.default=true\n");
-        }
+        // Without this line, a node that is downgraded to 0.6.0 would allow open listeners.
+        text.push_str("closed.by.default=true\n");
         Ok(replace_file(fs, &path, text.as_bytes()).describe("replace", &path)?)
     }
 }
@@ -104,7 +98,6 @@ mod tests {
                 node_id: BrokerId(1),
                 directory_id: Uuid::from_u128(1),
                 quorum_id: None,
-                is_closed_by_default: id.is_ascii(),
             };
             written.write(&fs, dir).unwrap();
             assert_eq!(MetaProperties::read(&fs, dir).unwrap(), Some(written), "{id}");
