@@ -1,6 +1,7 @@
 """Runs a command while its processes are frozen at random, as on a busy host: freeze.py COMMAND...
 
 Every two seconds, one of the command's descendants is stopped for a second. The exit code is the command's.
+The tests that forbid any failover are spared, with all that they start: `.config/nextest.toml` names them.
 """
 
 import contextlib
@@ -14,10 +15,18 @@ from pathlib import Path
 
 FROZEN_S = 1
 BETWEEN_S = 1
+SPARED = b"NEXTEST_TEST_GROUP=undisturbed"
+
+
+def is_spared(pid: int) -> bool:
+    try:
+        return SPARED in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+    except OSError:
+        return False
 
 
 def descendants(root: int) -> list[int]:
-    """The live processes below `root`, without those that a test has stopped."""
+    """The live processes below `root`, without the spared tests and those that a test has stopped."""
     children: dict[int, list[tuple[int, str]]] = {}
     for path in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
@@ -27,6 +36,8 @@ def descendants(root: int) -> list[int]:
     parents = [root]
     while parents:
         for pid, state in children.get(parents.pop(), []):
+            if is_spared(pid):
+                continue
             parents.append(pid)
             if state not in "TZ":
                 found.append(pid)

@@ -93,7 +93,7 @@ async fn release_and_reject(queue: Queue<'_>) {
 
 /// A member that renews keeps its record for longer than a lock, while another one asks for it.
 async fn renew(queue: Queue<'_>) {
-    queue.create(1, &[(LOCK, "4000")]).await;
+    queue.create(1, &[(LOCK, "10000")]).await;
     let mut holder = queue.member();
     if matches!(queue.client, Client::Librdkafka(_)) {
         assert_eq!(holder.ask("types").await, "accept release reject", "test its renewals, if it has them");
@@ -102,7 +102,7 @@ async fn renew(queue: Queue<'_>) {
     queue.produce(0, 0..1).await;
     holder.expect(&[(0, 1)]).await;
     let mut rival = queue.member();
-    let end = Instant::now() + Duration::from_secs(6);
+    let end = Instant::now() + Duration::from_secs(15);
     while Instant::now() < end {
         holder.confirm(&["renew"]).await;
         assert_eq!(rival.ask("poll").await, "", "{}", queue.name);
@@ -112,7 +112,7 @@ async fn renew(queue: Queue<'_>) {
 }
 
 async fn expiry(queue: Queue<'_>) {
-    queue.create(1, &[(LOCK, "3000")]).await;
+    queue.create(1, &[(LOCK, "10000")]).await;
     queue.produce(0, 0..1).await;
     let mut slow = queue.member();
     slow.expect(&[(0, 1)]).await;

@@ -86,7 +86,7 @@ fn shuffled_faults(times: usize) -> Vec<Fault> {
 }
 
 async fn run(faults: &[Fault]) {
-    let cluster = start(faults.contains(&Fault::CutLink)).await;
+    let cluster = start(faults).await;
     let observed = Arc::new(Observed::default());
     let stop = CancellationToken::new();
     let mut producers = JoinSet::new();
@@ -156,8 +156,11 @@ fn check(history: &History) {
 }
 
 /// Three nodes with short locks, frequent snapshots and frequent pruning.
-async fn start(has_network: bool) -> Cluster {
-    let mut spec = ClusterSpec { has_network, ..nodes(3) };
+async fn start(faults: &[Fault]) -> Cluster {
+    let mut spec = ClusterSpec { has_network: faults.contains(&Fault::CutLink), ..nodes(3) };
+    if !faults.iter().any(|fault| matches!(fault, Fault::Node(Outage::Pause, _) | Fault::CutLink)) {
+        spec = spec.with_long_timeouts();
+    }
     for (name, value) in [
         ("klamm.leader.rebalance.settle.ms", "1000"),
         ("transaction.state.log.num.partitions", "1"),
@@ -166,8 +169,8 @@ async fn start(has_network: bool) -> Cluster {
         ("share.coordinator.state.topic.prune.interval.ms", "500"),
         ("group.share.min.heartbeat.interval.ms", "500"),
         ("group.share.heartbeat.interval.ms", "500"),
-        ("group.share.min.session.timeout.ms", "5000"),
-        ("group.share.session.timeout.ms", "5000"),
+        ("group.share.min.session.timeout.ms", "15000"),
+        ("group.share.session.timeout.ms", "15000"),
         ("group.share.min.record.lock.duration.ms", "1000"),
     ] {
         spec = spec.with(name, value);

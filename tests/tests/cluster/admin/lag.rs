@@ -105,7 +105,7 @@ async fn a_follower_that_is_held_lags_until_it_goes_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_without_a_leader_and_elections_are_counted() {
-    let mut cluster = Cluster::start(&three().combined()).await.unwrap();
+    let mut cluster = Cluster::start(&three().with_long_timeouts().combined()).await.unwrap();
     let admin = cluster.admin();
     create(&admin, "orders", 3).await;
     create_with(&admin, "single", 1, 1).await;

@@ -107,7 +107,7 @@ async fn assert_metrics(cluster: &Cluster, hurt: u16, lost: &BTreeSet<i32>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_that_goes_away_takes_its_replicas_along_and_no_others() {
-    let spec = three().with("log.dirs", "data,disk");
+    let spec = three().with_long_timeouts().with("log.dirs", "data,disk");
     let mut cluster = Cluster::start(&spec.combined()).await.unwrap();
     let admin = cluster.admin();
     let partitions = create(&admin).await;

@@ -20,7 +20,7 @@ use super::variant::{Ability, Client, Driver, Program, Variant};
 
 /// The settings of members of classic groups and of the cluster's other groups.
 pub(crate) const HEARTBEAT_MS: i64 = 1_000;
-pub(crate) const SESSION_MS: i64 = 6_000;
+pub(crate) const SESSION_MS: i64 = 15_000;
 /// The session timeout where no member dies. A busy machine may keep a client from its heartbeats for a while.
 pub(crate) const LONG_SESSION_MS: i64 = 45_000;
 /// A consumer group gets a new assignment at most once in this time.

@@ -15,7 +15,7 @@ use super::variant::{Ability, Client, Program, Variant};
 /// How many partitions a topic has at first.
 const PARTITIONS: i32 = 4;
 /// The poll timeout and the session timeout of a member that is held: librdkafka wants no shorter poll timeout.
-const HOLD_MS: i64 = 8_000;
+const HOLD_MS: i64 = 15_000;
 
 /// Creates a topic of the group's name with a record in each partition.
 async fn start(bench: &Bench, client: &Client, scenario: &str) -> (Group, BTreeSet<Place>) {

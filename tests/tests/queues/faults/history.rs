@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::queues::dead_letters::{LIMIT_MESSAGE, Letter, REJECTED_MESSAGE};
 use crate::queues::session::{Place, Verdict};
 
-pub(super) const LOCK_MS: i64 = 1_000;
+pub(super) const LOCK_MS: i64 = 3_000;
 pub(super) const DELIVERY_LIMIT: i16 = 4;
 pub(super) const BACKOFF_MS: i64 = 100;
 /// Brokers convert between two clocks, each of which is rounded to milliseconds.

@@ -145,7 +145,9 @@ impl Worker {
         let connection = Connection::open(leader.connection.endpoint().clone(), self.client.options()).await;
         let mut session =
             self.member.session(connection.map_err(|_| Ending::Failed)?, leader.topic_id, partitions);
-        let end = Instant::now() + self.random.duration_below(Duration::from_secs(3));
+        // Most sessions outlast a lock, so that locks expire.
+        let longest = Duration::from_millis((3 * LOCK_MS).unsigned_abs());
+        let end = Instant::now() + self.random.duration_below(longest);
         while Instant::now() < end {
             self.work(&mut session).await?;
             self.heartbeat_if_due().await;
