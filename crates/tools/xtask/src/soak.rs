@@ -276,13 +276,13 @@ mod tests {
     #[test]
     fn an_interrupted_rerun_does_not_replace_the_log_of_a_failure() {
         let directory = tempfile::tempdir().unwrap();
-        let log = directory.path().join("upgrade-0.4.log");
+        let log = directory.path().join("upgrade.log");
         keep_failed_log(&log).unwrap();
         for output in ["seed 7 failed\n", "compiling\n"] {
             fs::write(&log, output).unwrap();
             keep_failed_log(&log).unwrap();
         }
-        let kept = fs::read_to_string(directory.path().join("upgrade-0.4.failed.log")).unwrap();
+        let kept = fs::read_to_string(directory.path().join("upgrade.failed.log")).unwrap();
         assert_eq!(kept, "seed 7 failed\ncompiling\n");
     }
 
