@@ -24,7 +24,6 @@ mod replay;
 mod shard_task;
 
 use std::collections::HashMap;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -80,17 +79,13 @@ struct Shared<S: Shard> {
 }
 
 /// The coordinator of one internal topic on this broker. Clones share it.
+#[derive(derive_more::Debug)]
+#[debug("CoordinatorRuntime({:?})", _0.config.topic)]
 pub struct CoordinatorRuntime<S: Shard>(Arc<Shared<S>>);
 
 impl<S: Shard> Clone for CoordinatorRuntime<S> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
-    }
-}
-
-impl<S: Shard> fmt::Debug for CoordinatorRuntime<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CoordinatorRuntime").field("topic", &self.0.config.topic).finish_non_exhaustive()
     }
 }
 

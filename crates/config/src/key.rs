@@ -1,12 +1,12 @@
 //! Typed keys: with them, a misspelled setting or a wrong type does not compile.
 
-use std::fmt;
 use std::marker::PhantomData;
 
 use crate::Value;
 
 /// A setting of a node whose values have the type `T`. All keys are in [`keys`](crate::keys).
-#[derive(PartialEq, Eq, Debug)]
+#[derive(PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{name}")]
 pub struct Key<T> {
     name: &'static str,
     value: PhantomData<fn() -> T>,
@@ -29,12 +29,6 @@ impl<T> Copy for Key<T> {}
 impl<T> Clone for Key<T> {
     fn clone(&self) -> Self {
         *self
-    }
-}
-
-impl<T> fmt::Display for Key<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name)
     }
 }
 

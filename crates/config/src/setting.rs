@@ -1,14 +1,13 @@
 //! One row of the table, and how a text becomes a value of it.
 
-use std::fmt;
-
 use crate::OffsetReset;
 use crate::text::host_limits::read_host_limits;
 use crate::text::units::without_unit;
 use crate::value::{Value, ValueError};
 
 /// The type of a setting in `DescribeConfigs`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum Kind {
     /// `true` or `false`, in any case.
     Boolean,
@@ -207,22 +206,6 @@ impl Setting {
     fn range_text(&self, least: i64, most: i64) -> String {
         let no_end = matches!(self.kind, Kind::Long | Kind::Double) && most == i64::MAX;
         if no_end { format!("at least {least}") } else { format!("from {least} to {most}") }
-    }
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Boolean => "boolean",
-            Self::Short => "short",
-            Self::Int => "int",
-            Self::Long => "long",
-            Self::Double => "double",
-            Self::String => "string",
-            Self::List => "list",
-            Self::Class => "class",
-            Self::Password => "password",
-        })
     }
 }
 

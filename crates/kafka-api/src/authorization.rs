@@ -33,22 +33,15 @@ pub trait Authorize: ApiRequest {
 pub(crate) type Report<R> = Box<dyn FnOnce(&mut R) + Send>;
 
 /// What a rule has decided.
+#[derive(derive_more::Debug)]
 pub enum Decision<R> {
     Allowed,
     /// The rest of the request is handled; the function adds the denials to the response. A client that expects no response
     /// learns of a denial by the end of its connection.
+    #[debug("Partly")]
     Partly(Report<R>),
+    #[debug("Rejected")]
     Rejected(Response<R>),
-}
-
-impl<R> std::fmt::Debug for Decision<R> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Allowed => "Allowed",
-            Self::Partly(_) => "Partly",
-            Self::Rejected(_) => "Rejected",
-        })
-    }
 }
 
 impl<R> Decision<R> {

@@ -9,7 +9,6 @@ mod page;
 mod series;
 pub(crate) mod subscriptions;
 
-use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 
@@ -36,6 +35,8 @@ const INSTANCES_MAX: usize = 16_384;
 const UNKNOWN: &str = "unknown";
 
 /// The client instances of a broker, and their latest metrics.
+#[derive(derive_more::Debug)]
+#[debug("ClientMetrics")]
 pub struct ClientMetrics {
     origin: Instant,
     /// `telemetry.max.bytes`
@@ -43,12 +44,6 @@ pub struct ClientMetrics {
     subscriptions: Mutex<Arc<Subscriptions>>,
     instances: Mutex<Instances>,
     decoders: Arc<Semaphore>,
-}
-
-impl fmt::Debug for ClientMetrics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClientMetrics").finish_non_exhaustive()
-    }
 }
 
 impl ClientMetrics {

@@ -3,7 +3,6 @@
 mod start_log;
 
 use std::cell::Cell;
-use std::fmt;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -71,7 +70,8 @@ const OPEN_FILES_MAX: usize = 8_192;
 const READY_IN_KAFKA: &str = "Transitioning from RECOVERY to RUNNING; Kafka Server started";
 
 /// How a node is run, besides its settings.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("ServerOptions")]
 pub struct ServerOptions {
     /// The node stops in order when its standard input ends.
     pub follow_stdin: bool,
@@ -79,12 +79,6 @@ pub struct ServerOptions {
     pub is_ephemeral: bool,
     /// Called once, when all listeners serve. It must not block.
     pub on_ready: Option<Box<dyn Fn() + Send + Sync>>,
-}
-
-impl fmt::Debug for ServerOptions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ServerOptions").field("follow_stdin", &self.follow_stdin).finish_non_exhaustive()
-    }
 }
 
 /// Runs a node until it is asked to stop and has stopped in order.

@@ -1,12 +1,14 @@
 //! The wire's 128-bit identifier.
 
-use std::fmt;
-
 use klamm_types::TopicId;
 
 /// Sixteen bytes that name a topic, a log directory, a member or a client instance. Its text form is that of
 /// [`TopicId`]: URL-safe base64 without padding.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display, derive_more::Debug,
+)]
+#[display("{}", TopicId(*_0))]
+#[debug("Uuid({self})")]
 pub struct Uuid(pub [u8; 16]);
 
 impl Uuid {
@@ -28,18 +30,6 @@ impl From<TopicId> for Uuid {
 impl From<Uuid> for TopicId {
     fn from(id: Uuid) -> Self {
         Self(id.0)
-    }
-}
-
-impl fmt::Display for Uuid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        TopicId(self.0).fmt(f)
-    }
-}
-
-impl fmt::Debug for Uuid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Uuid({self})")
     }
 }
 

@@ -1,9 +1,8 @@
 //! Ranges of message versions.
 
-use std::fmt;
-
 /// The versions from `min` to `max`, both included. A range with `min > max` holds none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{min} to {max}")]
 pub struct VersionRange {
     min: i16,
     max: i16,
@@ -39,12 +38,6 @@ impl VersionRange {
     /// Every version, oldest first.
     pub fn iter(self) -> impl DoubleEndedIterator<Item = i16> {
         self.min..=self.max
-    }
-}
-
-impl fmt::Display for VersionRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} to {}", self.min, self.max)
     }
 }
 

@@ -1,7 +1,5 @@
 //! Whole batches in a slice: read, walked, patched.
 
-use std::ops::Deref;
-
 use crate::error::BatchError;
 use crate::header::{ATTRIBUTES_AT, BatchHeader, HEADER_LEN};
 
@@ -9,8 +7,9 @@ use crate::header::{ATTRIBUTES_AT, BatchHeader, HEADER_LEN};
 ///
 /// The header is valid and all bytes are present. The CRC and the records are not checked until
 /// [`verify_crc`](Self::verify_crc) and [`validate`](crate::validate) are called.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Deref)]
 pub struct RecordBatch<'a> {
+    #[deref]
     header: BatchHeader,
     bytes: &'a [u8],
 }
@@ -53,14 +52,6 @@ impl<'a> RecordBatch<'a> {
         let computed = crc32c::crc32c(self.bytes.get(ATTRIBUTES_AT..).unwrap_or_default());
         let stored = self.header.crc();
         if computed == stored { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
-    }
-}
-
-impl Deref for RecordBatch<'_> {
-    type Target = BatchHeader;
-
-    fn deref(&self) -> &BatchHeader {
-        &self.header
     }
 }
 

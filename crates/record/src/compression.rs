@@ -4,11 +4,11 @@ pub(crate) mod compress;
 pub(crate) mod decompress;
 pub(crate) mod recompress;
 
-use std::fmt;
 use std::str::FromStr;
 
 /// How the records of a batch are compressed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{}", self.name())]
 pub enum Codec {
     /// Not at all.
     #[default]
@@ -114,12 +114,6 @@ impl Compression {
 impl From<Codec> for Compression {
     fn from(codec: Codec) -> Self {
         Self { codec, level: codec.levels().map_or(0, |(_, default, _)| default) }
-    }
-}
-
-impl fmt::Display for Codec {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
     }
 }
 

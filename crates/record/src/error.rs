@@ -182,20 +182,10 @@ pub enum CodecError {
 }
 
 /// Why a scan cannot continue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::From)]
 pub(crate) enum Fault {
+    #[from]
     Record(RecordError),
+    #[from]
     Codec(CodecError),
-}
-
-impl From<RecordError> for Fault {
-    fn from(error: RecordError) -> Self {
-        Self::Record(error)
-    }
-}
-
-impl From<CodecError> for Fault {
-    fn from(error: CodecError) -> Self {
-        Self::Codec(error)
-    }
 }

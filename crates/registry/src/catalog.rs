@@ -22,6 +22,8 @@ const BYTES_PER_BYTE_OF_TEXT: usize = 16;
 const ENTRY_BYTES: usize = 32 << 10;
 
 /// A read-only view of a registry's topic.
+#[derive(derive_more::Debug)]
+#[debug("Catalog")]
 pub struct Catalog {
     store: Store,
     cache: Mutex<Cache>,
@@ -150,11 +152,5 @@ impl Cache {
             self.bytes -= self.entries.remove(&unused).map_or(0, |dropped| dropped.bytes);
         }
         self.entries.insert(id, Entry { last_use: self.uses, ..entry });
-    }
-}
-
-impl fmt::Debug for Catalog {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Catalog").finish_non_exhaustive()
     }
 }

@@ -4,9 +4,9 @@ mod connections;
 mod metrics;
 mod requests;
 
+use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use klamm_client::audit::AuditLog;
 use klamm_client::{ClientOptions, ClientSecurity, NameRules, NodeAddress, ServerTls};
@@ -26,7 +26,8 @@ const THREADS: usize = 2;
 const BLOCKING_THREADS_MAX: usize = 16;
 
 /// Where a registry keeps its schemas, and how it protects them.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("RegistryOptions({topic:?})")]
 pub struct RegistryOptions {
     pub bootstrap: Vec<NodeAddress>,
     /// How the registry itself connects to the brokers.
@@ -36,12 +37,6 @@ pub struct RegistryOptions {
     /// The users and their rights, or `None` if every client may do everything.
     pub users: Option<Arc<dyn Users>>,
     pub audit: Option<AuditLog>,
-}
-
-impl fmt::Debug for RegistryOptions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RegistryOptions").field("topic", &self.topic).finish_non_exhaustive()
-    }
 }
 
 impl RegistryOptions {

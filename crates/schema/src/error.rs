@@ -5,7 +5,8 @@ use std::fmt;
 use crate::budget::Limit;
 
 /// A place in a text. Lines and columns count from 1; columns count characters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("line {line}, column {column}")]
 pub struct Position {
     pub line: usize,
     pub column: usize,
@@ -29,12 +30,6 @@ impl Position {
             }
         }
         self
-    }
-}
-
-impl fmt::Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}, column {}", self.line, self.column)
     }
 }
 

@@ -1,21 +1,11 @@
 //! The id of a schema, and its wire format.
 
-use std::fmt;
-
 /// How a record names its schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum SchemaId {
     Number(u32),
+    #[display("{}", uuid::Uuid::from_bytes(*_0))]
     Guid([u8; 16]),
-}
-
-impl fmt::Display for SchemaId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(id) => write!(f, "{id}"),
-            Self::Guid(guid) => write!(f, "{}", uuid::Uuid::from_bytes(*guid)),
-        }
-    }
 }
 
 impl SchemaId {

@@ -4,40 +4,28 @@
 //! Only the current line and value are kept, so the input may be endless. The splitter counts brackets and
 //! leaves the syntax to `serde_json`.
 
-use std::fmt;
-
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
 use crate::json::error_without_position;
 
 /// Where a record is in the input. Lines and items count from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum RecordPlace {
+    #[display("record {_0}")]
     Line(u64),
     /// The record has several lines, of which this is the first.
+    #[display("the record at line {_0}")]
     FromLine(u64),
     /// The record is an item of an array, and begins in `line`.
-    Item {
-        number: u64,
-        line: u64,
-    },
+    #[display("item {number} (line {line})")]
+    Item { number: u64, line: u64 },
 }
 
 impl RecordPlace {
     pub fn first_line(self) -> u64 {
         let (Self::Line(line) | Self::FromLine(line) | Self::Item { line, .. }) = self;
         line
-    }
-}
-
-impl fmt::Display for RecordPlace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Line(line) => write!(f, "record {line}"),
-            Self::FromLine(line) => write!(f, "the record at line {line}"),
-            Self::Item { number, line } => write!(f, "item {number} (line {line})"),
-        }
     }
 }
 

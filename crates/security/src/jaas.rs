@@ -8,19 +8,12 @@
 use std::collections::BTreeMap;
 
 /// One login module with its options.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("JaasModule({class:?}, {:?})", options.keys())]
 pub struct JaasModule {
     /// The name of the class without its package.
     pub class: String,
     pub options: BTreeMap<String, String>,
-}
-
-impl std::fmt::Debug for JaasModule {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The values are passwords.
-        let names: Vec<_> = self.options.keys().collect();
-        f.debug_struct("JaasModule").field("class", &self.class).field("options", &names).finish()
-    }
 }
 
 /// Why a JAAS configuration cannot be parsed.

@@ -1,10 +1,10 @@
 //! The identity of a client.
 
-use std::fmt;
 use std::sync::Arc;
 
 /// An authenticated user, shown as `User:alice`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, derive_more::Display)]
+#[display("{}:{name}", Self::TYPE)]
 pub struct Principal {
     name: Arc<str>,
 }
@@ -31,11 +31,5 @@ impl Principal {
 impl Default for Principal {
     fn default() -> Self {
         Self::anonymous()
-    }
-}
-
-impl fmt::Display for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", Self::TYPE, self.name)
     }
 }

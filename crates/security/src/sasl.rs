@@ -42,7 +42,8 @@ pub trait ScramUsers: Send + Sync + 'static {
 }
 
 /// The mechanisms of a listener, with the users of each.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SaslConfig({mechanisms:?})")]
 pub struct SaslConfig {
     pub mechanisms: Vec<SaslMechanism>,
     pub plain: PlainUsers,
@@ -76,12 +77,6 @@ impl SaslConfig {
 
     fn valid_token(&self, id: &str, now: Timestamp) -> Option<DelegationToken> {
         self.scram.delegation_token(id).filter(|token| now < token.expires)
-    }
-}
-
-impl std::fmt::Debug for SaslConfig {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SaslConfig").field("mechanisms", &self.mechanisms).finish_non_exhaustive()
     }
 }
 

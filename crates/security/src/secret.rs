@@ -1,11 +1,10 @@
 //! Text that must not appear in a log.
 
-use std::fmt;
-
 use subtle::ConstantTimeEq as _;
 
 /// A password or a key. It is never printed, and is compared in constant time.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("[hidden]")]
 pub struct Secret(Vec<u8>);
 
 impl Secret {
@@ -24,11 +23,5 @@ impl Secret {
         let has_same_len = self.0.len() == other.len();
         let own = if has_same_len { self.0.as_slice() } else { other };
         bool::from(std::hint::black_box(own).ct_eq(other)) & has_same_len
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[hidden]")
     }
 }

@@ -18,7 +18,6 @@ mod suspects;
 mod time_lookup;
 mod verify;
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -90,7 +89,8 @@ pub struct RemoteStats {
 }
 
 /// A broker's reader of remote segments. Clones share the cache. Loads run on the runtime of the caller.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Remote({:?})", _0.parts.store)]
 pub struct Remote(Arc<Shared>);
 
 struct Shared {
@@ -252,12 +252,6 @@ async fn until_ready<T>(
             Err(NotReady::Loading(_)) => {}
         }
         waiter.woken().await;
-    }
-}
-
-impl fmt::Debug for Remote {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Remote").field("store", &self.0.parts.store).finish_non_exhaustive()
     }
 }
 

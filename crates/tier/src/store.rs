@@ -16,7 +16,6 @@ mod progress;
 mod stats;
 mod threads;
 
-use std::fmt;
 use std::future::Future;
 use std::ops::Range;
 use std::sync::Arc;
@@ -72,7 +71,10 @@ trait Backend: Send + Sync + 'static {
 }
 
 /// A handle to an object store. Calls run on the store's own threads, and end when their future is dropped.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Display, derive_more::Debug)]
+// Shows the location of the store, without secrets.
+#[display("{}", _0.name)]
+#[debug("Store({self})")]
 pub struct Store(Arc<Shared>);
 
 struct Shared {
@@ -220,19 +222,6 @@ impl Store {
             tracing::debug!(%call, %error, "call to the object store failed");
         }
         result
-    }
-}
-
-/// Shows the location of the store, without secrets.
-impl fmt::Display for Store {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.name)
-    }
-}
-
-impl fmt::Debug for Store {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Store({self})")
     }
 }
 

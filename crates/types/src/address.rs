@@ -1,10 +1,10 @@
 //! The address of a node.
 
-use std::fmt;
 use std::str::FromStr;
 
 /// A host name or IP address with a port. The name is resolved for each new connection.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", format_address(host, *port))]
 pub struct NodeAddress {
     /// A host name, an IPv4 address, or an IPv6 address without brackets.
     pub host: String,
@@ -72,12 +72,6 @@ impl FromStr for NodeAddress {
             Ok(port) if port > 0 => Ok(Self::new(host, port)),
             _ => Err(ParseAddressError::Port { text: text.to_owned() }),
         }
-    }
-}
-
-impl fmt::Display for NodeAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&format_address(&self.host, self.port))
     }
 }
 

@@ -54,27 +54,19 @@ pub const SCHEMA_ID_MAX: u32 = (1 << 31) - (1 << 24);
 /// under the same name is a different one (KIP-516).
 ///
 /// Its text form is Kafka's: the URL-safe base64 alphabet without padding, 22 characters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display, derive_more::Debug)]
+#[display("{}", BASE64_URL_SAFE_NO_PAD.encode(_0))]
+#[debug("TopicId({self})")]
 pub struct TopicId(pub [u8; 16]);
 
 /// Identifies a quorum of controllers: 128 random bits, drawn when it was created. If the metadata is lost and the
 /// quorum created again, the new one has another id, although its terms and offsets look the same.
 ///
 /// Its text form is that of a [`TopicId`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display, derive_more::Debug)]
+#[display("{}", TopicId(*_0))]
+#[debug("QuorumId({self})")]
 pub struct QuorumId(pub [u8; 16]);
-
-impl fmt::Display for QuorumId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        TopicId(self.0).fmt(f)
-    }
-}
-
-impl fmt::Debug for QuorumId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "QuorumId({self})")
-    }
-}
 
 impl FromStr for QuorumId {
     type Err = TopicIdError;
@@ -116,18 +108,6 @@ impl TopicId {
     /// Whether both are ids of one topic, which may have been [renamed](Self::renamed). The first half is random.
     pub fn is_same_topic(self, other: Self) -> bool {
         self.0[..8] == other.0[..8]
-    }
-}
-
-impl fmt::Display for TopicId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&BASE64_URL_SAFE_NO_PAD.encode(self.0))
-    }
-}
-
-impl fmt::Debug for TopicId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "TopicId({self})")
     }
 }
 

@@ -3,7 +3,6 @@
 
 pub(crate) mod record;
 
-use std::fmt;
 use std::str::FromStr;
 
 use crate::{ErrorCode, ProducerId, mutant};
@@ -27,7 +26,8 @@ pub fn may_be_foreign(producer: ProducerId) -> bool {
 }
 
 /// How far a mirror is on its way to an ordinary topic.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, derive_more::Display)]
+#[display("{}", self.as_str())]
 pub enum MirrorState {
     /// Only the copier writes.
     Mirroring,
@@ -97,12 +97,6 @@ impl MirrorState {
             Self::Stopped if may_be_foreign(producer) => Err(MirrorRefusal::ForeignProducerId(producer)),
             Self::Stopped => Ok(()),
         }
-    }
-}
-
-impl fmt::Display for MirrorState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }
 

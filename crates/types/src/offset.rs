@@ -1,11 +1,9 @@
 //! Positions of records in a partition.
 
-use std::fmt;
-
 /// The position of a record in its partition, from 0. Also used as an exclusive end of a range.
 ///
 /// The offset of a record is never reused for another one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, derive_more::Display)]
 pub struct Offset(pub i64);
 
 impl Offset {
@@ -54,12 +52,6 @@ impl Offset {
             *self = to;
         }
         grows
-    }
-}
-
-impl fmt::Display for Offset {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

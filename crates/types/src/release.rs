@@ -3,12 +3,11 @@
 //! A node lists its release among its supported features, as a name without levels. During a rolling upgrade, an
 //! older controller stores that list unchanged, while it would drop a field that it does not know.
 
-use std::fmt;
-
 const FEATURE_PREFIX: &str = "klamm.release.";
 
 /// A version such as 0.6.0. A newer release is greater.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
+#[display("{}.{}.{}", _0[0], _0[1], _0[2])]
 pub struct Release([u32; 3]);
 
 impl Release {
@@ -29,13 +28,6 @@ impl Release {
     /// The feature name that identifies this binary's release.
     pub fn own_feature_name() -> String {
         format!("{FEATURE_PREFIX}{}", env!("CARGO_PKG_VERSION"))
-    }
-}
-
-impl fmt::Display for Release {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [major, minor, patch] = self.0;
-        write!(f, "{major}.{minor}.{patch}")
     }
 }
 

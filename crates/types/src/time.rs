@@ -1,9 +1,7 @@
 //! Wall-clock time as Kafka carries it.
 
-use std::fmt;
-
 /// Milliseconds since 1970-01-01T00:00:00Z. -1 means "no timestamp".
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, derive_more::Display)]
 pub struct Timestamp(pub i64);
 
 impl Timestamp {
@@ -19,12 +17,6 @@ impl Timestamp {
     #[must_use]
     pub fn plus_millis(self, millis: i64) -> Self {
         Self(self.0.saturating_add(millis))
-    }
-}
-
-impl fmt::Display for Timestamp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

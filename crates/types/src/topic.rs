@@ -1,6 +1,5 @@
 //! Topic names and the partitions they have.
 
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use crate::PartitionId;
 /// A topic's name: 1 to 249 characters of `[a-zA-Z0-9._-]`, but neither `.` nor `..`.
 ///
 /// Such a name is safe as a part of a file name. Cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, derive_more::Display)]
 pub struct TopicName(Arc<str>);
 
 /// Why a text is not a [`TopicName`].
@@ -65,14 +64,9 @@ impl FromStr for TopicName {
     }
 }
 
-impl fmt::Display for TopicName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
-
 /// One partition of one topic. Its text form, `topic-partition`, names its directory on disk.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, derive_more::Display)]
+#[display("{topic}-{partition}")]
 pub struct TopicPartition {
     pub topic: TopicName,
     pub partition: PartitionId,
@@ -91,12 +85,6 @@ impl TopicPartition {
         let canonical = partition >= 0 && partition.to_string() == number;
         let topic = TopicName::new(topic).ok()?;
         canonical.then(|| Self::new(topic, PartitionId(partition)))
-    }
-}
-
-impl fmt::Display for TopicPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic, self.partition)
     }
 }
 

@@ -113,14 +113,9 @@ struct Shared {
 }
 
 /// The writer of dead letters. Clones share it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("DeadLetters({:?})", _0.config)]
 pub struct DeadLetters(Arc<Shared>);
-
-impl fmt::Debug for DeadLetters {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DeadLetters").field("config", &self.0.config).finish_non_exhaustive()
-    }
-}
 
 /// One write's entry in the map of failures. Dropping it removes the entry, also when the write is cancelled.
 struct FailureSlot<'a> {

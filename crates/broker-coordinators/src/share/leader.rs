@@ -27,7 +27,6 @@ mod task;
 mod waiting;
 
 use std::collections::HashMap;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -60,7 +59,8 @@ pub type TopicIdPartition = (TopicId, PartitionId);
 const TAKEOVER_MS: i64 = 2_000;
 
 /// The share partitions that this broker serves. Clones share them.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SharePartitions")]
 pub struct SharePartitions(Arc<Service>);
 
 struct Service {
@@ -75,12 +75,6 @@ struct Service {
     /// The time until which fetches are kept short, on the monotonic clock; see [`TAKEOVER_MS`].
     takeover_end: AtomicI64,
     metrics: ShareMetrics,
-}
-
-impl fmt::Debug for SharePartitions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SharePartitions").finish_non_exhaustive()
-    }
 }
 
 impl SharePartitions {

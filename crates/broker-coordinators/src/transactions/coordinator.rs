@@ -1,6 +1,5 @@
 //! The transaction coordinator: a [`CoordinatorRuntime`] with its state in `__transaction_state`.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,19 +48,14 @@ impl Default for TransactionCoordinatorConfig {
 }
 
 /// The transaction coordinator of this broker. Clones share it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("TransactionCoordinator({runtime:?})")]
 pub struct TransactionCoordinator {
     runtime: CoordinatorRuntime<TransactionShard>,
     topic: Arc<InternalTopic>,
     metadata: Arc<MetadataCache>,
     clock: Clock,
     timeout_max: Duration,
-}
-
-impl fmt::Debug for TransactionCoordinator {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TransactionCoordinator").field("runtime", &self.runtime).finish_non_exhaustive()
-    }
 }
 
 impl TransactionCoordinator {

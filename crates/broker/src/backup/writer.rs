@@ -48,6 +48,8 @@ impl From<StoreError> for BackupFailure {
 }
 
 /// A broker's access to the backups of its cluster.
+#[derive(derive_more::Debug)]
+#[debug("Backups")]
 pub struct Backups {
     pub(super) tier: Arc<Tier>,
     pub(super) bucket: Arc<Bucket>,
@@ -55,12 +57,6 @@ pub struct Backups {
     pub(super) metadata: Arc<MetadataCache>,
     pub(super) schemas: SchemaCopies,
     pub(super) clock: Clock,
-}
-
-impl std::fmt::Debug for Backups {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Backups").finish_non_exhaustive()
-    }
 }
 
 impl Backups {

@@ -67,15 +67,11 @@ struct PartitionCopy {
     hold: Hold,
 }
 
+#[derive(derive_more::Debug)]
+#[debug("Recovery")]
 pub struct Recovery {
     context: Arc<TierContext>,
     copies: Mutex<VecDeque<(Instant, PartitionCopy)>>,
-}
-
-impl std::fmt::Debug for Recovery {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Recovery").finish_non_exhaustive()
-    }
 }
 
 impl Recovery {

@@ -35,6 +35,8 @@ const HOUSEKEEPING_MAX: usize = 4;
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Carries out the decisions of [`klamm_replica::tier`]. Appends, replication and reads never wait for it.
+#[derive(derive_more::Debug)]
+#[debug("TierService")]
 pub struct TierService {
     context: Arc<TierContext>,
     damage: DamageWatch,
@@ -50,12 +52,6 @@ pub(crate) struct TierSetup {
     pub(crate) image_store: Arc<ImageStore>,
     pub(crate) controller: ControllerClient,
     pub(crate) clock: Clock,
-}
-
-impl std::fmt::Debug for TierService {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TierService").finish_non_exhaustive()
-    }
 }
 
 impl TierService {

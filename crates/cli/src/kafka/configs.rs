@@ -239,21 +239,12 @@ async fn alter(
 }
 
 /// Why a description or a change stops.
+#[derive(derive_more::From)]
 enum Stopped {
+    #[from]
     Client(ClientError),
+    #[from]
     Output(std::io::Error),
-}
-
-impl From<ClientError> for Stopped {
-    fn from(error: ClientError) -> Self {
-        Self::Client(error)
-    }
-}
-
-impl From<std::io::Error> for Stopped {
-    fn from(error: std::io::Error) -> Self {
-        Self::Output(error)
-    }
 }
 
 /// The message of Kafka's tool for a rejected request: with the arguments, and as a nested exception.

@@ -129,15 +129,11 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
 }
 
 /// Why an action ends early.
+#[derive(derive_more::From)]
 enum Stop {
+    #[from]
     Client(ClientError),
     Ended(Ended),
-}
-
-impl From<ClientError> for Stop {
-    fn from(error: ClientError) -> Self {
-        Self::Client(error)
-    }
 }
 
 impl From<io::Error> for Stop {

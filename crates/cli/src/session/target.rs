@@ -5,7 +5,6 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::fmt;
 use std::path::PathBuf;
 
 use klamm_client::NodeAddress;
@@ -18,15 +17,20 @@ pub(crate) const SERVERS_VARIABLE: &str = "KLAMM_BOOTSTRAP_SERVER";
 pub(crate) const CONFIG_VARIABLE: &str = "KLAMM_COMMAND_CONFIG";
 
 /// What has named the brokers.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Source {
+    #[display("--bootstrap-server")]
     Option,
+    #[display("{SERVERS_VARIABLE}")]
     Variable,
+    #[display("context {_0}")]
     Context(String),
+    #[display("default")]
     Default,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
+#[display("{servers} ({source})")]
 pub(crate) struct Target {
     pub(crate) source: Source,
     /// As they were written.
@@ -91,22 +95,5 @@ impl Target {
             message: format!("{}: {error}", self.source),
             hint: "name brokers as HOST:PORT,...",
         })
-    }
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Option => out.write_str("--bootstrap-server"),
-            Self::Variable => out.write_str(SERVERS_VARIABLE),
-            Self::Context(name) => write!(out, "context {name}"),
-            Self::Default => out.write_str("default"),
-        }
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} ({})", self.servers, self.source)
     }
 }

@@ -32,20 +32,15 @@ const REPLACED_IDLE_MAX: Duration = Duration::from_secs(30);
 const SESSIONS_MAX: usize = 1_000;
 
 /// What the console shows, and to whom. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// Leaves out the names of the sessions, which are secrets.
+#[debug("Site({connecting:?})")]
 pub(crate) struct Site {
     connecting: Arc<Connecting>,
     access: Arc<Access>,
     public_url: Option<Arc<PublicUrl>>,
     /// For the login form, which has no session yet.
     pub(crate) token: Token,
-}
-
-/// Leaves out the names of the sessions, which are secrets.
-impl std::fmt::Debug for Site {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Site").field("connecting", &self.connecting).finish_non_exhaustive()
-    }
 }
 
 enum Access {

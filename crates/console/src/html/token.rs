@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 /// The secret that our forms carry.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) struct Token(Arc<str>);
 
 impl Token {
@@ -17,12 +17,6 @@ impl Token {
     pub(crate) fn begins(&self, form: &[u8]) -> bool {
         let rest = form.strip_prefix(b"token=").and_then(|rest| rest.strip_prefix(self.0.as_bytes()));
         rest.is_some_and(|rest| rest.is_empty() || rest[0] == b'&')
-    }
-}
-
-impl std::fmt::Display for Token {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Values that all pages share. A page gets the value that is there, and a task in the background loads the next one.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +32,8 @@ pub(crate) type Lookup<T> = Result<Option<Aged<T>>, Failure>;
 type Change<T> = Box<dyn Fn(&Arc<T>) -> Arc<T> + Send + Sync>;
 
 /// A value that is loaded on demand, by one task at a time.
+#[derive(derive_more::Debug)]
+#[debug("Cached")]
 pub(crate) struct Cached<T> {
     loader: Loader,
     state: watch::Sender<State<T>>,
@@ -200,12 +201,6 @@ impl<T> Drop for Cached<T> {
         if let Some(task) = task {
             task.abort();
         }
-    }
-}
-
-impl<T> fmt::Debug for Cached<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Cached").finish_non_exhaustive()
     }
 }
 

@@ -1,7 +1,5 @@
 //! The current metadata of one topic.
 
-use std::ops::Deref;
-
 use klamm_client::mirror::{MIRROR_STATE, MirrorState};
 use klamm_client::{Admin, ApiError, Cluster, ConfigEntry, Operation, TopicView};
 use klamm_protocol::ErrorCode;
@@ -17,8 +15,9 @@ pub(crate) const TIERED_SETTING: &str = "remote.storage.enable";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The metadata of a topic, with the user's rights.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Deref)]
 pub(crate) struct Topic {
+    #[deref]
     pub(crate) view: TopicView,
     /// Whether a registry keeps its schemas here. The topic then counts as internal.
     pub(crate) holds_schemas: bool,
@@ -97,12 +96,4 @@ impl Topic {
 /// Whether a topic with these settings is tiered.
 pub(crate) fn is_tiered(entries: &[ConfigEntry]) -> bool {
     entries.iter().any(|entry| entry.name == TIERED_SETTING && entry.value.as_deref() == Some("true"))
-}
-
-impl Deref for Topic {
-    type Target = TopicView;
-
-    fn deref(&self) -> &TopicView {
-        &self.view
-    }
 }

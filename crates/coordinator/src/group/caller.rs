@@ -1,7 +1,6 @@
 //! What the group coordinator knows about the client that has sent a request. The handlers of `kafka-api`
 //! fill in a [`Caller`].
 
-use std::fmt;
 use std::sync::Arc;
 
 /// The client that sends a request.
@@ -25,7 +24,8 @@ pub struct Caller {
 type TopicPredicate = dyn Fn(&str) -> bool + Send + Sync;
 
 /// The topics that a client may describe; by default all. Regular expressions match no others.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("{}", if _0.is_some() { "Some" } else { "All" })]
 pub struct VisibleTopics(Option<Arc<TopicPredicate>>);
 
 impl VisibleTopics {
@@ -49,12 +49,6 @@ impl PartialEq for VisibleTopics {
 }
 
 impl Eq for VisibleTopics {}
-
-impl fmt::Debug for VisibleTopics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "Some" } else { "All" })
-    }
-}
 
 /// The sender of an OffsetCommit or TxnOffsetCommit, by the fields of the request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

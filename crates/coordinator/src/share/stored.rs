@@ -1,14 +1,14 @@
 //! What the share coordinator stores for a share partition, and the writes that change it.
 
-use std::fmt;
-
 use klamm_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
 
 use super::StateBatch;
 use crate::group::GroupId;
 
 /// Identifies a share partition: one partition as one share group reads it.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, derive_more::Display)]
+// The key of FindCoordinator, which also selects the partition of `__share_group_state`.
+#[display("{group}:{topic_id}:{}", partition.0)]
 pub struct ShareKey {
     pub group: GroupId,
     pub topic_id: TopicId,
@@ -25,13 +25,6 @@ impl ShareKey {
             topic_id: topic_id.parse().ok()?,
             partition: PartitionId(partition.parse().ok()?),
         })
-    }
-}
-
-/// The key of FindCoordinator, which also selects the partition of `__share_group_state`.
-impl fmt::Display for ShareKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}:{}", self.group, self.topic_id, self.partition.0)
     }
 }
 

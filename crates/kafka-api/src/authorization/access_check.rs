@@ -15,6 +15,8 @@ use crate::handlers::cluster::{Cluster, OPERATIONS_NOT_ASKED};
 use crate::login::session::Session;
 
 /// What one client may do, by the ACLs at the time of its request.
+#[derive(derive_more::Debug)]
+#[debug("AccessCheck({principal:?})")]
 pub struct AccessCheck {
     pub(super) cluster: Arc<Cluster>,
     pub(super) image: Arc<MetadataImage>,
@@ -22,12 +24,6 @@ pub struct AccessCheck {
     host: IpAddr,
     pub(super) version: i16,
     audit: Option<Arc<ConnectionAudit>>,
-}
-
-impl std::fmt::Debug for AccessCheck {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("AccessCheck").field("principal", &self.principal).finish_non_exhaustive()
-    }
 }
 
 impl AccessCheck {

@@ -1,6 +1,5 @@
 //! What a handler knows about a request besides its body.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -58,7 +57,8 @@ impl ClientSoftware {
 }
 
 /// Calls functions when a connection takes no more requests, for state that must not outlive it.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("ConnectionEnd")]
 pub(crate) struct ConnectionEnd(Arc<Mutex<Vec<OnEnd>>>);
 
 type OnEnd = Box<dyn FnOnce() + Send>;
@@ -83,12 +83,6 @@ impl ConnectionEnd {
             }
         }
         Guard(self.clone())
-    }
-}
-
-impl fmt::Debug for ConnectionEnd {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ConnectionEnd")
     }
 }
 

@@ -1,7 +1,6 @@
 //! The API table: one row per handler, and everything that is derived from the rows.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 
@@ -50,7 +49,9 @@ pub trait Handler: Send + Sync + 'static {
 
 /// A request in progress. Once its order among the requests is fixed, the connection reads the next one. Its response
 /// may be ready at any time, but responses are sent in request order.
+#[derive(derive_more::Debug)]
 #[must_use]
+#[debug("PendingResponse")]
 pub struct PendingResponse<R> {
     accepted: Option<BoxFuture<()>>,
     done: Done<R>,
@@ -59,15 +60,6 @@ pub struct PendingResponse<R> {
 enum Done<R> {
     Now(Response<R>),
     Later(BoxFuture<Response<R>>),
-}
-
-impl<R> fmt::Debug for PendingResponse<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PendingResponse")
-            .field("accepted", &self.accepted.is_none())
-            .field("done", &matches!(self.done, Done::Now(_)))
-            .finish()
-    }
 }
 
 impl<R> PendingResponse<R> {
@@ -161,6 +153,8 @@ struct Entry {
 }
 
 /// The handlers by API. ApiVersions is always included and reports the rows.
+#[derive(derive_more::Debug)]
+#[debug("ApiTable")]
 pub struct ApiTable {
     entries: BTreeMap<ApiKey, Entry>,
     /// The cluster whose ACLs apply to the requests.
@@ -168,12 +162,6 @@ pub struct ApiTable {
     pub(crate) quotas: Option<ClientQuotas>,
     /// The server counts the durations of Produce requests here, where a handler can read them.
     pub(crate) produce_durations: Arc<DurationHistogram>,
-}
-
-impl fmt::Debug for ApiTable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.rows()).finish()
-    }
 }
 
 impl ApiTable {
@@ -237,18 +225,14 @@ impl ApiTable {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ServedVersion(pub(crate) usize);
 
+#[derive(derive_more::Debug)]
 #[must_use]
+#[debug("ApiTableBuilder")]
 pub struct ApiTableBuilder {
     entries: BTreeMap<ApiKey, Entry>,
     cluster: Option<Arc<Cluster>>,
     error: Option<TableError>,
     produce_durations: Arc<DurationHistogram>,
-}
-
-impl fmt::Debug for ApiTableBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.entries.keys()).finish()
-    }
 }
 
 impl ApiTableBuilder {

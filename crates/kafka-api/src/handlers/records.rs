@@ -10,7 +10,6 @@ pub(crate) mod partition_errors;
 pub(crate) mod produce;
 mod share;
 
-use std::fmt;
 use std::sync::Arc;
 
 use klamm_broker_coordinators::{SharePartitions, TransactionApi};
@@ -29,18 +28,13 @@ use crate::handlers::transactions::init_producer_id::InitProducerIdHandler;
 use crate::handlers::transactions::requests::ProducerIdSource;
 
 /// The components that these handlers need.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("DataDependencies({plane:?})")]
 pub struct DataDependencies {
     pub plane: Arc<DataPlane>,
     /// Allocates the ids of idempotent producers.
     pub producer_ids: Arc<dyn ProducerIdSource>,
     pub share_partitions: SharePartitions,
-}
-
-impl fmt::Debug for DataDependencies {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DataDependencies").field("plane", &self.plane).finish_non_exhaustive()
-    }
 }
 
 impl DataDependencies {

@@ -3,7 +3,6 @@
 //! Both limits close the connection without a response. Clients retry after that, whereas they give up after an
 //! authentication error.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -20,17 +19,13 @@ use crate::server::open_connections::{ConnectionSlot, OpenConnections};
 const FAILURE_WINDOW: QuotaWindow = QuotaWindow { samples: 10, sample_time: Duration::from_secs(1) };
 
 /// The state of both limits, for all listeners of a broker.
+#[derive(derive_more::Debug)]
+#[debug("LoginLimits")]
 pub(crate) struct LoginLimits {
     failures: Sensors<TokenBucket>,
     failure_rate_max: f64,
     principals: OpenConnections<Principal>,
     connections_per_principal_max: usize,
-}
-
-impl fmt::Debug for LoginLimits {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LoginLimits").finish_non_exhaustive()
-    }
 }
 
 impl LoginLimits {

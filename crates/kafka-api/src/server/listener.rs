@@ -1,9 +1,9 @@
 //! Accepts client connections on a socket, and drains them at shutdown.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 use klamm_broker::supervision::essential;
 use klamm_log::fs::descriptors::is_reserved;
@@ -46,6 +46,8 @@ pub trait ProtocolRouter: Send + Sync + 'static {
 }
 
 /// A bound socket. Clients can connect, but are not served before [`Self::start`].
+#[derive(derive_more::Debug)]
+#[debug("Listener({name:?} at {address:?})")]
 pub struct Listener {
     server: Arc<SocketServer>,
     socket: TcpListener,
@@ -55,16 +57,6 @@ pub struct Listener {
     /// See [`Self::accepting_on`].
     accept_runtime: Option<Handle>,
     security: Arc<ListenerSecurity>,
-}
-
-impl fmt::Debug for Listener {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Listener")
-            .field("name", &self.name)
-            .field("address", &self.address)
-            .field("shared", &self.sorter.is_some())
-            .finish_non_exhaustive()
-    }
 }
 
 /// A started listener. Dropping it without [`Self::shutdown`] also stops it and drains its connections.

@@ -1,7 +1,6 @@
 //! The sockets of all served connections, so that they can be closed while their tasks are blocked.
 
 use std::collections::HashMap;
-use std::ops::Deref;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -13,9 +12,10 @@ use crate::dispatch::context::ConnectionId;
 pub(crate) struct LiveTransports(Arc<Mutex<HashMap<u64, Arc<Transport>>>>);
 
 /// A transport that is listed until this is dropped, which closes it.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Deref)]
 pub(crate) struct LiveTransport {
     id: u64,
+    #[deref(forward)]
     transport: Arc<Transport>,
     all: LiveTransports,
 }
@@ -30,14 +30,6 @@ impl LiveTransports {
 
     pub(crate) fn abort_all(&self) {
         self.0.lock().values().for_each(|transport| transport.abort());
-    }
-}
-
-impl Deref for LiveTransport {
-    type Target = Transport;
-
-    fn deref(&self) -> &Transport {
-        &self.transport
     }
 }
 

@@ -82,17 +82,12 @@ struct NodeState {
 }
 
 /// A node as its admin listener shows it. Clones show the same node.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Observed")]
 pub(crate) struct Observed {
     parts: Arc<Mutex<NodeState>>,
     history: Arc<History>,
     links: Arc<NodeLinks>,
-}
-
-impl fmt::Debug for Observed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Observed").finish_non_exhaustive()
-    }
 }
 
 impl Observed {

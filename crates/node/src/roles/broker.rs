@@ -1,7 +1,6 @@
 //! The broker of a node and its listeners: starts and stops them in order.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,6 +73,8 @@ pub(crate) struct BrokerStart<'a> {
 }
 
 /// A broker at work.
+#[derive(derive_more::Debug)]
+#[debug("BrokerRole({broker:?})")]
 pub(crate) struct BrokerRole {
     broker: Arc<Broker>,
     coordinators: Coordinators,
@@ -94,12 +95,6 @@ pub(crate) struct BrokerRole {
     first_users: Vec<FirstUser>,
     registration_timeout: Option<Duration>,
     known_controllers: KnownControllers,
-}
-
-impl fmt::Debug for BrokerRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BrokerRole").field("broker", &self.broker).finish_non_exhaustive()
-    }
 }
 
 fn registration_timeout(config: &NodeConfig) -> Option<Duration> {

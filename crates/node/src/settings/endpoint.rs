@@ -1,11 +1,10 @@
 //! Listeners and the addresses in settings.
 
-use std::fmt;
-
 use klamm_types::{NodeAddress, format_address};
 
 /// `NAME://host:port`.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{name}://{}", format_address(host, *port))]
 pub struct Endpoint {
     /// The listener's name, in capitals.
     pub name: String,
@@ -37,13 +36,6 @@ impl Endpoint {
     }
 }
 
-impl fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, host, port } = self;
-        write!(f, "{name}://{}", format_address(host, *port))
-    }
-}
-
 /// `host:port`, the host of IPv6 in brackets; the host may be empty.
 pub fn host_and_port(text: &str) -> Option<NodeAddress> {
     let (host, port) = text.trim().rsplit_once(':')?;
@@ -64,7 +56,8 @@ pub fn host_and_port(text: &str) -> Option<NodeAddress> {
 }
 
 /// A voter of the metadata quorum: `id@host:port`.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{id}@{}", format_address(host, *port))]
 pub struct Voter {
     pub id: i32,
     /// The host of the controller.
@@ -79,13 +72,6 @@ impl Voter {
         let id = id.parse().ok().filter(|id| *id >= 0)?;
         let NodeAddress { host, port } = host_and_port(address)?;
         (!host.is_empty() && port > 0).then_some(Self { id, host, port })
-    }
-}
-
-impl fmt::Display for Voter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, host, port } = self;
-        write!(f, "{id}@{}", format_address(host, *port))
     }
 }
 

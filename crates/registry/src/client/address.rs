@@ -1,6 +1,5 @@
 //! The address of a registry, with its login and the certificates to trust.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -13,7 +12,9 @@ use ureq::http;
 
 /// Where a registry is, and how to log in: `http://[USER:PASSWORD@]HOST:PORT`. Commas separate the addresses
 /// of several nodes.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// Prints only the URL, never the password.
+#[debug("{url}")]
 pub struct RegistryAddress {
     /// The URL, without the login and without a final slash.
     pub(super) url: String,
@@ -183,13 +184,6 @@ impl RegistryAddress {
             trust: HttpsTrust::default(),
             others: Vec::new(),
         })
-    }
-}
-
-/// Prints only the URL, never the password.
-impl fmt::Debug for RegistryAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.url)
     }
 }
 

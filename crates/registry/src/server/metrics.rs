@@ -1,6 +1,5 @@
 //! Counts the registry's requests and samples its sizes. The node exports these samples as metrics.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -34,16 +33,11 @@ struct Counters {
 }
 
 /// A handle through which monitoring reads a registry's state. Clones refer to the same registry.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Monitor")]
 pub struct Monitor {
     store: Store,
     counters: Arc<Counters>,
-}
-
-impl fmt::Debug for Monitor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Monitor").finish_non_exhaustive()
-    }
 }
 
 impl Monitor {

@@ -1,7 +1,6 @@
 //! Parses and checks the names of subjects and contexts.
 
 use std::borrow::Borrow;
-use std::fmt;
 use std::sync::Arc;
 
 use super::error::RegistryError;
@@ -13,7 +12,7 @@ const NAME_BYTES_MAX: usize = 1024;
 
 /// A subject (`orders-value`, `:.test:orders-value`) or a whole context (`:.test:`). The default context is
 /// never spelled out, so its own name is empty.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(crate) struct Name(Arc<str>);
 
 /// Splits `:.context:rest` into the context and the rest. Returns `None` if the text names no context.
@@ -117,11 +116,5 @@ impl Name {
 impl Borrow<str> for Name {
     fn borrow(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }

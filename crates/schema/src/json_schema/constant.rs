@@ -1,20 +1,24 @@
 //! JSON values with the equality of JSON Schema: `1.0` is `1`, and the order of keys does not count.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use super::decimal::Decimal;
 use super::graph::Types;
 use super::shorten;
 use crate::json::{Json, Value};
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// It is displayed in a short form, for messages.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(super) enum Constant {
+    #[display("null")]
     Null,
     Bool(bool),
     Number(Decimal),
+    #[display("{:?}", shorten(_0))]
     String(String),
+    #[display("[...]")]
     Array(Vec<Constant>),
+    #[display("{{...}}")]
     Object(BTreeMap<String, Constant>),
 }
 
@@ -70,20 +74,6 @@ impl From<&Json> for Constant {
                 }
                 Self::Object(map)
             }
-        }
-    }
-}
-
-/// Prints a short form for messages.
-impl fmt::Display for Constant {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Null => f.write_str("null"),
-            Self::Bool(value) => value.fmt(f),
-            Self::Number(number) => number.fmt(f),
-            Self::String(text) => write!(f, "{:?}", shorten(text)),
-            Self::Array(_) => f.write_str("[...]"),
-            Self::Object(_) => f.write_str("{...}"),
         }
     }
 }

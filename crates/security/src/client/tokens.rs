@@ -3,10 +3,10 @@
 //! The settings and the request are those of Kafka's `ClientCredentialsJwtRetriever` (KIP-768, KIP-1139).
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
-use std::{fmt, fs};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -50,6 +50,8 @@ pub struct TokenSourceError {
 }
 
 /// Where the tokens of a login come from. All connections of a client share it.
+#[derive(derive_more::Debug)]
+#[debug("TokenSource")]
 pub struct TokenSource {
     endpoint: Endpoint,
     /// The SASL extensions (KIP-342), as the first message has them.
@@ -236,12 +238,6 @@ fn expiry(token: &str) -> Option<Duration> {
     let claims: Value =
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
     claims.get("exp")?.as_u64().map(Duration::from_secs)
-}
-
-impl fmt::Debug for TokenSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TokenSource").finish_non_exhaustive()
-    }
 }
 
 #[cfg(test)]

@@ -75,6 +75,8 @@ impl<In: Transport> Connector<In> for TlsLayer {
     }
 }
 
+#[derive(derive_more::Debug)]
+#[debug("TlsTransport")]
 struct TlsTransport {
     stream: StreamOwned<ClientConnection, TransportAdapter>,
     buffers: LazyBuffers,
@@ -104,11 +106,5 @@ impl Transport for TlsTransport {
 
     fn is_tls(&self) -> bool {
         true
-    }
-}
-
-impl std::fmt::Debug for TlsTransport {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TlsTransport").finish_non_exhaustive()
     }
 }

@@ -5,7 +5,6 @@
 //! derived by HKDF from the secret and the salt. The tag also covers the header and the name, so an old
 //! backup cannot pass for a newer one.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
@@ -48,7 +47,8 @@ pub enum BackupError {
 
 /// The secrets of a key file, which has one on each line. The first encrypts new backups, and any can
 /// decrypt.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("BackupKey([hidden])")]
 pub struct BackupKey(Arc<[String]>);
 
 impl BackupKey {
@@ -59,12 +59,6 @@ impl BackupKey {
             return Err(BackupError::WeakKey);
         }
         Ok(Self(secrets))
-    }
-}
-
-impl fmt::Debug for BackupKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("BackupKey([hidden])")
     }
 }
 

@@ -21,7 +21,8 @@ use klamm_types::{Offset, QuorumId, Timestamp};
 pub(crate) const PREFIX: &str = "cluster/";
 
 /// A claim to a bucket. The greatest one wins.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
+#[display("{generation:010}-{quorum}")]
 pub struct Owner {
     /// The number of this claim among those to the bucket, starting at 1.
     pub generation: u32,
@@ -66,12 +67,6 @@ impl Owner {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (generation, quorum) = text.split_once('-')?;
         Some(Self { generation: generation.parse().ok()?, quorum: quorum.parse().ok()? })
-    }
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:010}-{}", self.generation, self.quorum)
     }
 }
 

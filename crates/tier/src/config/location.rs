@@ -95,14 +95,9 @@ pub(crate) enum Source {
     },
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("[hidden]")]
 pub(crate) struct Hidden(pub(crate) String);
-
-impl fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[hidden]")
-    }
-}
 
 impl Location {
     /// Returns `None` if `klamm.remote.url` is not set. A setting that this kind of store or source of

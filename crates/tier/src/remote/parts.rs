@@ -4,7 +4,7 @@
 //! `crate::segment` has the layout.
 
 use std::collections::BTreeMap;
-use std::ops::{Deref, Range};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -247,7 +247,9 @@ fn on_loaded(state: &mut State, key: PartKey, result: Result<PartValue, RemoteEr
 }
 
 /// Keeps a chunk from eviction, and counted against the size of the cache, until this is dropped.
+#[derive(derive_more::Deref)]
 pub(super) struct Lease {
+    #[deref(forward)]
     chunk: Arc<Chunk>,
     load: PartLoad,
     parts: Arc<Parts>,
@@ -280,14 +282,6 @@ impl Lease {
     /// Returns a range of the chunk. The lease ends when these bytes are dropped.
     pub(super) fn into_bytes(self, bytes: Range<usize>) -> Bytes {
         Bytes::from_owner(self).slice(bytes)
-    }
-}
-
-impl Deref for Lease {
-    type Target = Chunk;
-
-    fn deref(&self) -> &Chunk {
-        &self.chunk
     }
 }
 

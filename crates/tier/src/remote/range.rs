@@ -1,6 +1,5 @@
 //! Refers to the remote records of a response that its client has not read yet. They lie in one chunk.
 
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -13,7 +12,8 @@ use crate::segment::Chunk;
 /// A range of a chunk's bytes. It keeps the chunk in the cache for a few seconds only, so that clients that
 /// do not read their responses cannot block other readers. If the chunk is evicted later, it can be fetched
 /// again.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("RemoteRange({bytes:?})")]
 pub struct RemoteRange {
     loan: Arc<Loan>,
     bytes: Range<usize>,
@@ -62,12 +62,6 @@ impl PartialEq for RemoteRange {
 }
 
 impl Eq for RemoteRange {}
-
-impl fmt::Debug for RemoteRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RemoteRange").field("bytes", &self.bytes).finish_non_exhaustive()
-    }
-}
 
 struct Uncounted(Arc<Chunk>);
 

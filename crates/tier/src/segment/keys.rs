@@ -3,7 +3,6 @@
 //! The pieces of a remote segment are numbered from 0. The sequence, the leader epoch and the nonce are its
 //! `SegmentName`, which is unique to one upload.
 
-use std::fmt;
 use std::ops::Range;
 
 use klamm_types::{LeaderEpoch, PartitionId, SegmentName, TopicId};
@@ -12,7 +11,8 @@ use klamm_types::{LeaderEpoch, PartitionId, SegmentName, TopicId};
 pub const PIECE_BYTES: u64 = 16 << 20;
 
 /// Identifies a partition in the store.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, derive_more::Display)]
+#[display("{topic}/{partition}")]
 pub struct PartitionKey {
     pub topic: TopicId,
     pub partition: PartitionId,
@@ -75,11 +75,5 @@ impl PartitionKey {
             position += len;
         }
         ranges
-    }
-}
-
-impl fmt::Display for PartitionKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.topic, self.partition)
     }
 }

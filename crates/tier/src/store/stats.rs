@@ -1,11 +1,11 @@
 //! Counts of the calls of a store, for metrics.
 
-use std::fmt;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A kind of call.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{}", self.name())]
 pub enum Call {
     Put,
     Get,
@@ -23,12 +23,6 @@ impl Call {
             Self::List => "list",
             Self::Delete => "delete",
         }
-    }
-}
-
-impl fmt::Display for Call {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }
 

@@ -11,13 +11,16 @@ const GAPS_MAX: usize = 8;
 const FAILURE_CHARS_MAX: usize = 500;
 
 /// The key of an entry. `source` is the id of the mirrored cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
 pub enum MirrorKey<'a> {
     /// A [`PartitionRecord`].
+    #[display("log/partition/{_0}/{_1}")]
     Partition(TopicId, PartitionId),
     /// The time of all partitions with [`Completion::Shared`] and this id.
+    #[display("log/time/{source}/{id}")]
     SharedTime { source: &'a str, id: u64 },
     /// A fact about groups, rights and the like, which only clients read.
+    #[display("fact/{source}/{name}")]
     Fact { source: &'a str, name: &'a str },
 }
 
@@ -36,16 +39,6 @@ impl<'a> MirrorKey<'a> {
             return Some(Self::SharedTime { source, id: id.parse().ok()? });
         }
         parts("fact/").map(|(source, name)| Self::Fact { source, name })
-    }
-}
-
-impl fmt::Display for MirrorKey<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Partition(topic, number) => write!(f, "log/partition/{topic}/{number}"),
-            Self::SharedTime { source, id } => write!(f, "log/time/{source}/{id}"),
-            Self::Fact { source, name } => write!(f, "fact/{source}/{name}"),
-        }
     }
 }
 
@@ -82,17 +75,12 @@ impl GapCause {
 }
 
 /// Offsets of the source that were not copied.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
+#[display("offsets {start} to {} ({})", end.0.saturating_sub(1), cause.as_str())]
 pub struct Gap {
     pub start: Offset,
     pub end: Offset,
     pub cause: GapCause,
-}
-
-impl fmt::Display for Gap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "offsets {} to {} ({})", self.start, self.end.0.saturating_sub(1), self.cause.as_str())
-    }
 }
 
 /// A lasting reason why a partition is not copied.

@@ -4,7 +4,6 @@
 //! share coordinator has confirmed that the loaded state is still valid (`served.rs`).
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
@@ -20,6 +19,8 @@ use super::{FetchLimits, Service, ShareError, ShareFetch, TopicIdPartition};
 
 /// One member of a share group on this broker. Every share partition from which the member has fetched stays
 /// loaded until the member is closed.
+#[derive(derive_more::Debug)]
+#[debug("ShareMember({id} of {group})")]
 pub struct ShareMember {
     pub(super) service: Arc<Service>,
     group: Arc<str>,
@@ -41,12 +42,6 @@ struct Use {
     /// Whether the member has stopped fetching the partition. It then needs a new ticket when it starts
     /// again.
     is_forgotten: bool,
-}
-
-impl fmt::Debug for ShareMember {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ShareMember({} of {})", self.id, self.group)
-    }
 }
 
 impl ShareMember {

@@ -1,7 +1,7 @@
 //! One share partition on its leader: the state machine behind a lock, and the requests that wait for it.
 
 use std::collections::VecDeque;
-use std::ops::{Deref, DerefMut, Range};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -106,8 +106,11 @@ impl WakeTarget for Readiness {
 }
 
 /// The locked state. After a panic it may be inconsistent, so the share partition is unloaded.
+#[derive(derive_more::Deref, derive_more::DerefMut)]
 pub(super) struct Locked<'a> {
     // Fields are dropped in this order, so the lock is free when the share partition is unloaded.
+    #[deref(forward)]
+    #[deref_mut(forward)]
     state: MutexGuard<'a, State>,
     _on_panic: UnloadOnPanic<'a>,
 }
@@ -119,20 +122,6 @@ impl Drop for UnloadOnPanic<'_> {
         if std::thread::panicking() {
             self.0.unload(ShareError::Failed);
         }
-    }
-}
-
-impl Deref for Locked<'_> {
-    type Target = State;
-
-    fn deref(&self) -> &State {
-        &self.state
-    }
-}
-
-impl DerefMut for Locked<'_> {
-    fn deref_mut(&mut self) -> &mut State {
-        &mut self.state
     }
 }
 

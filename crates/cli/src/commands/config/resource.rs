@@ -1,6 +1,5 @@
 //! Parses names of resources with settings.
 
-use std::fmt;
 use std::str::FromStr;
 
 use klamm_client::{Admin, ClientError, ConfigEntry, ConfigResource, ConfigSource};
@@ -10,7 +9,8 @@ use klamm_types::BrokerId;
 use crate::exit::Failure;
 
 /// A resource, as `KIND/NAME`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
+#[display("{text}")]
 pub(crate) struct ResourceArg {
     text: String,
     pub(crate) resource: ConfigResource,
@@ -39,12 +39,6 @@ impl FromStr for ResourceArg {
             }
         };
         Ok(Self { text: text.to_owned(), resource })
-    }
-}
-
-impl fmt::Display for ResourceArg {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }
 

@@ -1,7 +1,6 @@
 //! `klamm partition accept-loss`.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::io::Write;
 use std::str::FromStr;
 
@@ -39,7 +38,8 @@ pub struct AcceptLossArgs {
     format: FormatArgs,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
+#[display("{start}..{end}")]
 struct Offsets {
     start: i64,
     end: i64,
@@ -54,12 +54,6 @@ impl FromStr for Offsets {
             (Ok(start), Ok(end)) if (0..end).contains(&start) => Ok(Self { start, end }),
             _ => Err("write the first offset and the one after the last, such as 100..120"),
         }
-    }
-}
-
-impl fmt::Display for Offsets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}..{}", self.start, self.end)
     }
 }
 

@@ -1,6 +1,5 @@
 //! The state of a consumer group, and the checks that only read it.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use klamm_metadata::PersistentMap;
@@ -21,8 +20,9 @@ use crate::group::{
 ///
 /// `modern` and `regexes` have the data of the records. `instances`, `owners` and `subscriptions` are derived
 /// from them.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, derive_more::Deref)]
 pub struct ConsumerGroup {
+    #[deref]
     modern: ModernGroup<ConsumerMemberValue, PartitionsByTopic, CurrentAssignmentValue, 0>,
     pub(super) regexes: PersistentMap<Arc<str>, Arc<ResolvedRegexValue>>,
     pub(super) instances: PersistentMap<Arc<str>, MemberId>,
@@ -32,14 +32,6 @@ pub struct ConsumerGroup {
     pub(super) subscriptions: Subscriptions,
     /// The offset of the metadata for which the hash of the subscribed topics was last checked. Not stored.
     pub(super) topics_checked_at: Option<Offset>,
-}
-
-impl Deref for ConsumerGroup {
-    type Target = ModernGroup<ConsumerMemberValue, PartitionsByTopic, CurrentAssignmentValue, 0>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.modern
-    }
 }
 
 impl ConsumerGroup {

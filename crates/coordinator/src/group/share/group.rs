@@ -1,6 +1,5 @@
 //! The state of a share group, and how records change it.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use klamm_types::{Offset, TopicId};
@@ -15,8 +14,9 @@ use crate::group::modern::{ModernGroup, put};
 /// `modern` and `topics` have the data of the records, and the other fields are not stored. `modern` is the
 /// part that other kinds of groups with a target assignment have too; its `0` is the assignment epoch before
 /// the first target.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, derive_more::Deref)]
 pub struct ShareGroup {
+    #[deref]
     modern: ModernGroup<ShareMemberValue, PartitionsByTopic, ShareAssignmentValue, 0>,
     pub(super) topics: Option<Arc<ShareTopicsValue>>,
     /// The offset of the metadata for which the hash of the subscribed topics was last checked.
@@ -30,14 +30,6 @@ pub(super) struct PendingChange {
     pub(super) change: Arc<StateChange>,
     /// Whether the group is deleted once the change has succeeded.
     pub(super) deletes_group: bool,
-}
-
-impl Deref for ShareGroup {
-    type Target = ModernGroup<ShareMemberValue, PartitionsByTopic, ShareAssignmentValue, 0>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.modern
-    }
 }
 
 impl ShareGroup {

@@ -1,7 +1,6 @@
 //! The state of a Streams group, how records change it, and the checks that only read it.
 
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::sync::Arc;
 
 use klamm_metadata::PersistentMap;
@@ -20,11 +19,12 @@ use crate::group::{ConsumerGroupValue, GroupId, GroupRecord, MemberId};
 ///
 /// `value`, `topology` and `modern` have the data of the records. `instances` and `holders` are derived from
 /// them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, derive_more::Deref)]
 pub struct StreamsGroup {
     pub(super) value: Option<Arc<StreamsGroupMetadataValue>>,
     pub(super) topology: Option<Arc<Topology>>,
     /// The group epoch is a copy of the one in `value`. Epoch 1 has an empty target assignment.
+    #[deref]
     modern: ModernGroup<StreamsGroupMemberMetadataValue, Tasks, Assignment, 1>,
     pub(super) instances: PersistentMap<String, MemberId>,
     /// The members that have each task or are revoking it.
@@ -60,14 +60,6 @@ pub(super) struct CheckedTopics {
 pub(super) struct TaskOffsets {
     pub(super) current: Arc<BTreeMap<Task, i64>>,
     pub(super) end: Arc<BTreeMap<Task, i64>>,
-}
-
-impl Deref for StreamsGroup {
-    type Target = ModernGroup<StreamsGroupMemberMetadataValue, Tasks, Assignment, 1>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.modern
-    }
 }
 
 impl StreamsGroup {

@@ -1,6 +1,5 @@
 //! Access to this broker's partitions for the handlers that read and write records.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +51,8 @@ impl Default for DataConfig {
 }
 
 /// This broker's partitions, and the state that requests for them share.
+#[derive(derive_more::Debug)]
+#[debug("DataPlane({config:?})")]
 pub struct DataPlane {
     pub(crate) config: DataConfig,
     pub(crate) replicas: Arc<ReplicaManager>,
@@ -64,12 +65,6 @@ pub struct DataPlane {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) selector: ReplicaSelector,
     pub(crate) read_pauses: ReadPauses,
-}
-
-impl fmt::Debug for DataPlane {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DataPlane").field("config", &self.config).finish_non_exhaustive()
-    }
 }
 
 impl DataPlane {

@@ -14,17 +14,12 @@ use super::registry::write_samples;
 use super::samples::Samples;
 use crate::monitoring::admin_http::NodeView;
 
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("ToolView")]
 pub struct ToolView {
     samples: Arc<dyn Fn() -> Vec<Sample> + Send + Sync>,
     readiness: Arc<dyn Fn() -> Result<(), String> + Send + Sync>,
     start: StartTime,
-}
-
-impl fmt::Debug for ToolView {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ToolView").finish_non_exhaustive()
-    }
 }
 
 impl ToolView {

@@ -58,23 +58,16 @@ pub(super) fn problems(reader: &Graph, writer: &Graph, policy: Policy) -> Vec<In
 }
 
 /// A place in the reader's schema, below the schema that is being compared.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Display)]
 enum Place<'a> {
+    #[display("")]
     Here,
+    #[display("/{_0}")]
     Keyword(&'static str),
+    #[display("/{_0}/{}", shorten(_1))]
     Named(&'static str, &'a str),
+    #[display("/{_0}/{_1}")]
     Numbered(&'static str, usize),
-}
-
-impl fmt::Display for Place<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Here => Ok(()),
-            Self::Keyword(keyword) => write!(f, "/{keyword}"),
-            Self::Named(keyword, name) => write!(f, "/{keyword}/{}", shorten(name)),
-            Self::Numbered(keyword, index) => write!(f, "/{keyword}/{index}"),
-        }
-    }
 }
 
 /// The problems of one comparison. Their paths are relative to the compared subschema, so that they can be

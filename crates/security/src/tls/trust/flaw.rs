@@ -1,6 +1,5 @@
 //! Why a certificate is refused, in the words of the log.
 
-use std::fmt;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
@@ -107,16 +106,11 @@ pub(super) fn from_library(error: webpki::Error, leaf: &X509Certificate<'_>) -> 
     flaw.in_certificate(leaf)
 }
 
-#[derive(thiserror::Error)]
+#[derive(thiserror::Error, derive_more::Debug)]
 #[error("the certificate {subject:?} {flaw}")]
+// rustls prints errors of other crates with `Debug`.
+#[debug("{self}")]
 struct Refusal {
     subject: String,
     flaw: Flaw,
-}
-
-/// rustls prints errors of other crates with `Debug`.
-impl fmt::Debug for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
 }

@@ -124,6 +124,8 @@ fn subject_names(certificate: &X509Certificate<'_>, which: SubjectNames) -> Vec<
 }
 
 /// Verifies the signature of a stand-in over the bytes that were really signed.
+#[derive(derive_more::Debug)]
+#[debug("{algorithm:?}")]
 pub(super) struct OverOriginal<'a> {
     pub(super) algorithm: &'static dyn SignatureVerificationAlgorithm,
     pub(super) chain: &'a [StandIn<'a>],
@@ -146,11 +148,5 @@ impl SignatureVerificationAlgorithm for OverOriginal<'_> {
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         self.algorithm.signature_alg_id()
-    }
-}
-
-impl std::fmt::Debug for OverOriginal<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.algorithm.fmt(f)
     }
 }

@@ -181,6 +181,8 @@ pub(super) fn from_file<T: Send + Sync + 'static>(
 
 type Parse<T> = dyn Fn(&str) -> Result<Provider<T>, String> + Send + Sync;
 
+#[derive(derive_more::Debug)]
+#[debug("FromFile({})", path.display())]
 struct FromFile<T> {
     path: PathBuf,
     parse: Box<Parse<T>>,
@@ -211,12 +213,6 @@ impl<T> FromFile<T> {
     }
 }
 
-impl<T> fmt::Debug for FromFile<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FromFile({})", self.path.display())
-    }
-}
-
 #[async_trait]
 impl<T: Send + Sync> CredentialProvider for FromFile<T> {
     type Credential = T;
@@ -234,16 +230,12 @@ pub(super) fn from_service<T: Send + Sync + 'static>(service: Provider<T>) -> Cr
     Credentials { provider, renewal_error: Box::new(move || token.error()) }
 }
 
+#[derive(derive_more::Debug)]
+#[debug("FromService")]
 struct FromService<T> {
     /// The library's provider, which calls the token service only if its token is due for renewal.
     service: Provider<T>,
     token: Renewed<Arc<T>>,
-}
-
-impl<T> fmt::Debug for FromService<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("FromService")
-    }
 }
 
 #[async_trait]

@@ -3,7 +3,6 @@
 //! `object_store` has no workload identity federation, and asks the instance's metadata service only after it
 //! has searched the home directory. This file therefore fetches these two kinds of tokens itself.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,6 +97,8 @@ impl Grant {
     }
 }
 
+#[derive(derive_more::Debug)]
+#[debug("{grant:?}")]
 struct Tokens {
     grant: Grant,
     transport: Transport,
@@ -117,12 +118,6 @@ impl Tokens {
         let (bearer, seconds) = token.ok_or_else(|| NoCredentials("the response has no token".to_owned()))?;
         let renew_at = Instant::now() + Duration::from_secs(seconds.min(LIFETIME_MAX_S)) / 2;
         Ok((Arc::new(GcpCredential { bearer: bearer.to_owned() }), renew_at))
-    }
-}
-
-impl fmt::Debug for Tokens {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.grant.fmt(f)
     }
 }
 

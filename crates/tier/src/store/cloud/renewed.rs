@@ -4,7 +4,6 @@
 //! The old value is used until a new one arrives. The store itself rejects a token that has expired, so no
 //! clock of this node decides that.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +23,9 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(40);
 const AGE_MAX: Duration = Duration::from_secs(86_400);
 
 /// Clones share the value.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// Hides the value, which may be a secret.
+#[debug("Renewed")]
 pub(super) struct Renewed<T>(Arc<watch::Sender<State<T>>>);
 
 struct State<T> {
@@ -110,13 +111,6 @@ impl<T: Clone + Send + Sync + 'static> Renewed<T> {
             state.last = Some(Ended { at, error, was_prompt });
             state.running_since = None;
         });
-    }
-}
-
-/// Hides the value, which may be a secret.
-impl<T> fmt::Debug for Renewed<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Renewed")
     }
 }
 
