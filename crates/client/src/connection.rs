@@ -19,13 +19,14 @@ use klamm_protocol::messages::{
     SaslHandshakeResponse,
 };
 use klamm_protocol::{ApiKey, ApiMessage, ApiRequest, Encoded, ErrorCode, RequestHead, VersionRange, Writer};
+use klamm_resolver::{Addresses, Resolver, Unconfirmed};
 use klamm_security::Login;
 use klamm_security::sasl::SaslError;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
 use crate::NodeAddress;
@@ -55,6 +56,7 @@ struct Shared {
     served: Vec<(ApiKey, VersionRange)>,
     /// Shortly before the broker ends the login's session, as it does when a token expires.
     usable_until: Option<Instant>,
+    unconfirmed: Option<Unconfirmed>,
 }
 
 /// A queued request. Await it to get the response. If it is dropped, the request is still sent and the response is
@@ -98,13 +100,14 @@ impl Connection {
                 }
             }
         }
+        let addresses = resolve(&endpoint, options).await.map_err(rejected)?;
         let deadline = Instant::now() + options.connect_timeout;
-        let dial = TcpStream::connect((endpoint.host.as_str(), endpoint.port));
-        let stream = match timeout_at(deadline, dial).await {
+        let stream = match timeout_at(deadline, TcpStream::connect(&*addresses.sockets)).await {
             Ok(stream) => stream.map_err(rejected)?,
             Err(_) => return Err(rejected(io::ErrorKind::TimedOut.into())),
         };
         stream.set_nodelay(true).map_err(rejected)?;
+        let unconfirmed = stream.peer_addr().ok().and_then(|peer| addresses.unconfirmed(peer));
         let queue = match &options.security.tls {
             None => tasks::spawn(stream.into_split(), endpoint.clone(), options),
             Some(config) => {
@@ -124,6 +127,7 @@ impl Connection {
             next_correlation_id: AtomicI32::new(0),
             served: Vec::new(),
             usable_until: None,
+            unconfirmed,
         };
         let left = deadline.saturating_duration_since(Instant::now());
         shared.served = shared.negotiate(left).await?;
@@ -142,9 +146,12 @@ impl Connection {
         &self.shared.endpoint
     }
 
-    /// Whether the connection has ended, so that new requests fail at once, or its token is about to expire.
+    /// Whether the connection has ended, so that new requests fail at once, or must be replaced: its token is about
+    /// to expire, or the broker has another IP address.
     pub fn is_closed(&self) -> bool {
-        self.shared.queue.is_closed() || self.shared.usable_until.is_some_and(|end| end <= Instant::now())
+        self.shared.queue.is_closed()
+            || self.shared.usable_until.is_some_and(|end| end <= Instant::now())
+            || self.shared.unconfirmed.as_ref().is_some_and(Unconfirmed::is_outdated)
     }
 
     /// The versions of `api` that both the client and the broker support, or `None` if there are none.
@@ -216,6 +223,13 @@ impl Connection {
             .queue(Outgoing { frame, pending: None }, R::KEY, deadline, self.shared.request_timeout)
             .await
     }
+}
+
+/// One silent name server delays a lookup by 5 s, which is longer than the default connect timeout.
+async fn resolve(endpoint: &NodeAddress, options: &ClientOptions) -> io::Result<Addresses> {
+    let limit = options.connect_timeout.max(options.request_timeout);
+    let resolved = timeout(limit, Resolver::system().resolve(&endpoint.host, endpoint.port)).await;
+    resolved.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup has not finished"))?
 }
 
 impl Shared {

@@ -9,7 +9,7 @@ use klamm_security::ClientSecurity;
 pub struct ClientOptions {
     /// `client.id`; default `klamm`.
     pub client_id: String,
-    /// The timeout for opening a connection, including version negotiation; default 3 s.
+    /// The timeout for opening a connection, including version negotiation but not DNS; default 3 s.
     pub connect_timeout: Duration,
     /// The timeout of a request, after which the connection is closed; default 10 s.
     pub request_timeout: Duration,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use klamm_resolver::Resolver;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -37,15 +38,16 @@ pub(crate) const HEADER_BYTES_MAX: u32 = 16 << 10;
 /// Settings of a [`ChannelPool`].
 #[derive(Clone, Debug)]
 pub struct ChannelConfig {
-    /// How long making a connection may take. Default 1 s.
+    /// How long a connection waits for the addresses of a name, and then for TCP. Default 1 s.
     pub connect_timeout: Duration,
+    pub resolver: Resolver,
     /// `None`, the default, connects in plain text.
     pub tls: Option<LinkTls>,
 }
 
 impl Default for ChannelConfig {
     fn default() -> Self {
-        Self { connect_timeout: Duration::from_secs(1), tls: None }
+        Self { connect_timeout: Duration::from_secs(1), resolver: Resolver::system().clone(), tls: None }
     }
 }
 
@@ -67,6 +69,7 @@ pub struct ChannelPool {
 #[derive(Clone, Debug)]
 struct PooledChannel {
     channel: Channel,
+    connector: TcpConnector,
     created: Instant,
     hedges: Arc<RetryBudget>,
 }
@@ -112,11 +115,13 @@ impl ChannelPool {
     ) -> Result<PooledChannel, AddressError> {
         let key = (address.clone(), traffic_class);
         let mut channels = self.channels.lock();
-        if let Some(pooled) = channels.get(&key) {
+        if let Some(pooled) = channels.get(&key).filter(|pooled| !pooled.connector.is_outdated()) {
             return Ok(pooled.clone());
         }
+        let (channel, connector) = self.new_channel(address, traffic_class)?;
         let pooled = PooledChannel {
-            channel: self.new_channel(address, traffic_class)?,
+            channel,
+            connector,
             created: Instant::now(),
             hedges: Arc::new(RetryBudget::new(HEDGE_BUDGET.0, HEDGE_BUDGET.1)),
         };
@@ -142,13 +147,13 @@ impl ChannelPool {
     {
         let invalid = |error: AddressError| RpcError::Unreachable { reason: error.to_string() };
         let mut attempts = FuturesUnordered::new();
-        let PooledChannel { mut channel, hedges, .. } =
+        let PooledChannel { mut channel, mut connector, hedges, .. } =
             self.pooled(address, traffic_class).map_err(invalid)?;
         loop {
             // Each attempt is a task, so that it continues after the first result. Otherwise the other node
             // would log an aborted handshake.
             let attempt = tokio::spawn(Deadline::after(HEDGED_ATTEMPT_TIMEOUT).run(call(channel.clone())));
-            let new = (!attempts.is_empty()).then_some(channel);
+            let new = (!attempts.is_empty()).then_some((channel, connector));
             attempts.push(attempt.map(|result| (result, new)));
             let next_attempt = async {
                 tokio::time::sleep(interval).await;
@@ -160,14 +165,15 @@ impl ChannelPool {
                 biased;
                 Some((result, new)) = attempts.next() => {
                     let response = result.map_err(|error| RpcError::Lost { reason: error.to_string() })??;
-                    let new = new.map(|channel| PooledChannel { channel, created: Instant::now(), hedges: Arc::clone(&hedges) });
+                    let created = Instant::now();
+                    let new = new.map(|(channel, connector)| PooledChannel { channel, connector, created, hedges });
                     self.channels.lock().extend(new.map(|new| ((address.clone(), traffic_class), new)));
                     return Ok(response);
                 }
                 () = next_attempt, if attempts.len() < HEDGED_ATTEMPTS_MAX => {}
             }
             tracing::debug!(%address, ?traffic_class, "no response yet; repeating the call on a new connection");
-            channel = self.new_channel(address, traffic_class).map_err(invalid)?;
+            (channel, connector) = self.new_channel(address, traffic_class).map_err(invalid)?;
         }
     }
 
@@ -175,20 +181,18 @@ impl ChannelPool {
         &self,
         address: &NodeAddress,
         traffic_class: TrafficClass,
-    ) -> Result<Channel, AddressError> {
+    ) -> Result<(Channel, TcpConnector), AddressError> {
         // tonic spawns the task of a channel here, and that task opens the sockets (`Channel::new`).
         let runtime = if traffic_class.is_urgent() { &self.urgent_runtime } else { &self.other_runtime };
         let _entered = runtime.as_ref().map(Handle::enter);
         let endpoint = self.endpoint(address, traffic_class)?;
-        let ChannelConfig { connect_timeout, tls } = self.config.clone();
-        Ok(match tls {
-            Some(tls) => endpoint.connect_with_connector_lazy(LinkConnector {
-                tls,
-                address: address.clone(),
-                connect_timeout,
-            }),
-            None => endpoint.connect_with_connector_lazy(TcpConnector { connect_timeout }),
-        })
+        let ChannelConfig { connect_timeout, resolver, tls } = self.config.clone();
+        let tcp = TcpConnector::new(address.clone(), resolver, connect_timeout);
+        let channel = match tls {
+            Some(tls) => endpoint.connect_with_connector_lazy(LinkConnector { tls, tcp: tcp.clone() }),
+            None => endpoint.connect_with_connector_lazy(tcp.clone()),
+        };
+        Ok((channel, tcp))
     }
 
     /// Removes the channel from the pool: the next caller gets a new connection, and current users keep the old one.

@@ -7,7 +7,7 @@
 //!   server:  accept -> first_bytes -> [LinkTls::accept] -> LinkRouter -> serve -> NodeIdentity::admit* -> answer | status::*
 //! ```
 //!
-//! **Called by:** `controller`, `broker`, `node`. **Calls:** `pb`, `types`.
+//! **Called by:** `controller`, `broker`, `node`. **Calls:** `pb`, `resolver`, `types`.
 
 mod channel;
 mod deadline;

@@ -21,7 +21,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::{Request, Status};
 use tower_service::Service;
 
-use crate::NodeAddress;
 use crate::channel::tcp::TcpConnector;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -214,8 +213,7 @@ impl LinkPeer {
 #[derive(Clone)]
 pub(crate) struct LinkConnector {
     pub(crate) tls: LinkTls,
-    pub(crate) address: NodeAddress,
-    pub(crate) connect_timeout: Duration,
+    pub(crate) tcp: TcpConnector,
 }
 
 impl Service<Uri> for LinkConnector {
@@ -228,10 +226,10 @@ impl Service<Uri> for LinkConnector {
     }
 
     fn call(&mut self, target: Uri) -> Self::Future {
-        let Self { tls, address, connect_timeout } = self.clone();
+        let Self { tls, tcp } = self.clone();
         Box::pin(async move {
-            let socket = TcpConnector { connect_timeout }.connect(target).await?;
-            timeout(HANDSHAKE_TIMEOUT, tls.connect(socket, address.host)).await?.map(TokioIo::new)
+            let socket = tcp.connect(target).await?;
+            timeout(HANDSHAKE_TIMEOUT, tls.connect(socket, tcp.host().to_owned())).await?.map(TokioIo::new)
         })
     }
 }

@@ -8,6 +8,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use klamm_resolver::Resolver;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -37,8 +38,11 @@ pub enum ProbeOutcome {
 
 /// Probes the node at `address`. Connecting and the exchange may each take `patience`.
 pub async fn probe_node(address: &NodeAddress, patience: Duration) -> ProbeOutcome {
-    let connected = timeout(patience, TcpStream::connect((address.host.as_str(), address.port))).await;
-    let Ok(Ok(mut socket)) = connected else { return ProbeOutcome::Unreachable };
+    let connect = async {
+        let addresses = Resolver::system().resolve(&address.host, address.port).await?;
+        TcpStream::connect(&*addresses.sockets).await
+    };
+    let Ok(Ok(mut socket)) = timeout(patience, connect).await else { return ProbeOutcome::Unreachable };
     let mut response = Vec::new();
     let exchange = async {
         socket.write_all(&request(socket.local_addr()?, socket.peer_addr()?)).await?;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// A host name or IP address with a port. The name is resolved for each new connection.
+/// A host name or IP address with a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeAddress {
     /// A host name, an IPv4 address, or an IPv6 address without brackets.

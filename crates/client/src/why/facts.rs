@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_resolver::Resolver;
 use klamm_types::{AlarmCode, AlarmFilter, AlarmScope, BrokerId, Timestamp, TopicName, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
@@ -139,6 +140,10 @@ impl Facts {
         now: Timestamp,
     ) -> Result<Self, ClientError> {
         let cluster = admin.describe_cluster().await?;
+        // Otherwise slow DNS on this machine would make the brokers look silent.
+        let unfenced = cluster.brokers.iter().filter(|broker| !broker.is_fenced);
+        let lookups: Vec<_> = unfenced.map(|broker| Resolver::system().resolve(&broker.host, 0)).collect();
+        let _ = timeout_at(Instant::now() + BUSY_PATIENCE, join_all(lookups)).await;
         let round = Round { admin, cluster, topics, filter, moves_max, now };
         let facts = round.ask(PATIENCE).await;
         Ok(if facts.may_be_late() { round.ask(BUSY_PATIENCE).await } else { facts })

@@ -3,8 +3,9 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use klamm_resolver::Resolver;
 use klamm_types::format_address;
-use tokio::net::{TcpListener, TcpSocket, lookup_host};
+use tokio::net::{TcpListener, TcpSocket};
 
 use crate::error::NodeError;
 
@@ -96,7 +97,7 @@ impl ListenAt<'_> {
             source,
         };
         let mut addresses: Vec<IpAddr> = Vec::new();
-        for found in lookup_host((self.host, self.port)).await.map_err(unknown)? {
+        for found in Resolver::system().resolve(self.host, self.port).await.map_err(unknown)?.sockets {
             if !addresses.contains(&found.ip()) {
                 addresses.push(found.ip());
             }

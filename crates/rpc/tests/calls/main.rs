@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
 mod http2;
+mod names;
 
 use std::io;
 use std::sync::Arc;

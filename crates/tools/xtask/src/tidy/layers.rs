@@ -30,6 +30,7 @@ const SIM: &str = "klamm-sim";
 const OS: &str = "klamm-os";
 const LOG: &str = "klamm-log";
 const SECURITY: &str = "klamm-security";
+const RESOLVER: &str = "klamm-resolver";
 const TIER: &str = "klamm-tier";
 const RPC: &str = "klamm-rpc";
 const CLIENT: &str = "klamm-client";
@@ -52,7 +53,7 @@ const PROTOGEN: &str = "klamm-protogen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 34] = [
+const TABLE: [Row; 35] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
@@ -67,12 +68,13 @@ const TABLE: [Row; 34] = [
     row(OS, 2, &[]),
     row(LOG, 3, &[OS, TYPES, RECORD, CONFIG]),
     row(SECURITY, 3, &[TYPES, CONFIG, METADATA]),
+    row(RESOLVER, 3, &[OS]),
     row(TIER, 4, &[TYPES, RECORD, PB, METADATA, LOG]),
-    row(RPC, 4, &[OS, TYPES, PB]),
-    row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PB, CONFIG, PROTOCOL]),
+    row(RPC, 4, &[OS, TYPES, PB, RESOLVER]),
+    row(CLIENT, 4, &[SECURITY, RESOLVER, TYPES, RECORD, PB, CONFIG, PROTOCOL]),
     // A tool that drives the layers below it; nothing but tests may use it.
     row(SIM, 5, &[TYPES, RECORD, PB, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR, LOG, TIER]),
-    row(CONTROLLER, 5, &[OS, TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
+    row(CONTROLLER, 5, &[OS, TYPES, RECORD, METADATA, CONTROL, LOG, RESOLVER, RPC, PB]),
     row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, TIER, RPC, PB]),
     row(REGISTRY, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
     row(MIRROR, 5, &[TYPES, RECORD, CONFIG, PROTOCOL, CLIENT]),
@@ -120,6 +122,7 @@ const TABLE: [Row; 34] = [
             COORDINATOR,
             LOG,
             SECURITY,
+            RESOLVER,
             TIER,
             RPC,
             CLIENT,
