@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use klamm_log::fs::{read_file, replace_file};
+use klamm_resolver::Resolver;
 use klamm_rpc::NodeAddress;
 use openraft::storage::RaftLogStorageExt as _;
 
@@ -22,7 +22,6 @@ use crate::stopped::replay;
 /// The file with the addresses in the settings of the last start.
 const FILE: &str = "configured-controllers";
 const FILE_BYTES_MAX: u64 = 1 << 16;
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a controller finds at a start with other addresses in its settings than at the last one.
 #[derive(Clone, Debug)]
@@ -144,10 +143,10 @@ async fn move_to(store: &mut LogStore, this: u64, node: ControllerNode) -> Resul
 
 /// A name that cannot be resolved adds nothing.
 async fn resolve(addresses: Vec<&NodeAddress>) -> BTreeSet<SocketAddr> {
-    let lookups = addresses.into_iter().map(|address| {
-        tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((address.host.clone(), address.port)))
-    });
-    join_all(lookups.collect::<Vec<_>>()).await.into_iter().flatten().flatten().flatten().collect()
+    let lookups =
+        addresses.into_iter().map(|address| Resolver::system().resolve(&address.host, address.port));
+    let found = join_all(lookups.collect::<Vec<_>>()).await;
+    found.into_iter().flatten().flat_map(|addresses| addresses.sockets).collect()
 }
 
 fn list<'a>(addresses: impl IntoIterator<Item = &'a NodeAddress>) -> String {

@@ -3,8 +3,9 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use klamm_resolver::Resolver;
 use klamm_rpc::NodeAddress;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 
 /// Pause between two probes of a node.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
@@ -34,11 +35,13 @@ pub(crate) enum Probe {
 pub(crate) async fn probe(address: &NodeAddress, round_trip: Duration) -> Probe {
     let connect = async {
         // An error here means that the name did not resolve.
-        let Ok(found) = lookup_host((address.host.as_str(), address.port)).await else {
+        let Ok(found) = Resolver::system().resolve(&address.host, address.port).await else {
             return Probe::Silent;
         };
-        match TcpStream::connect(&*found.collect::<Vec<_>>()).await {
+        match TcpStream::connect(&*found.sockets).await {
             Ok(_) => Probe::Answered,
+            // The node may be running at a new address.
+            Err(_) if !found.are_current() => Probe::Silent,
             Err(error) => match error.kind() {
                 ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => {
                     Probe::Refused
