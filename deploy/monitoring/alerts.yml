@@ -96,7 +96,7 @@ groups:
           summary: "{{ $labels.instance }} has found damage in its logs"
           runbook: "docs/operate/findings.md#log-damaged"
       - alert: KlammAlarmActive
-        expr: klamm_broker_active_alarms{code!~"defaults-differ|message-limit-too-high|overloaded|certificate-expiring|client-throttled"} > 0
+        expr: klamm_broker_active_alarms{code!~"defaults-differ|message-limit-too-high|overloaded|certificate-expiring|client-throttled|dns-slow"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -6,5 +6,6 @@ pub(crate) mod client_listeners;
 pub(crate) mod controller;
 pub(crate) mod handlers;
 pub(crate) mod missing_voters;
+pub(crate) mod peer_names;
 pub(crate) mod sockets;
 pub(crate) mod stop_gate;

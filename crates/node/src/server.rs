@@ -35,6 +35,7 @@ use crate::panics::{self, CONTROL_THREAD, DATA_THREAD, LIVENESS_THREAD};
 use crate::registry::RunningRegistry;
 use crate::roles::broker::{BrokerRole, BrokerStart, Runtimes};
 use crate::roles::controller::{ControllerRole, ControllerStart};
+use crate::roles::peer_names::PeerNames;
 use crate::roles::sockets::{BACKLOG, ListenAt, is_missing};
 use crate::roles::stop_gate;
 use crate::security::audit;
@@ -380,6 +381,7 @@ impl Node {
     async fn start(&self, started: &mut Started) -> Result<(), NodeError> {
         let cluster_id = &self.identity.cluster_id;
         self.keep_quorum();
+        let names = PeerNames::start(self.config.quorum.addresses.clone(), self.watched.subscribe());
         let audit = audit::open(&self.config)?;
         if self.config.roles.controller {
             let start = ControllerStart {
@@ -416,6 +418,7 @@ impl Node {
             });
             let health = Arc::clone(&self.links.health);
             broker.broker().add_alarm_source(move || health.alarm());
+            broker.broker().add_alarm_source(move || names.alarm());
             self.watched.send_modify(|roles| roles.broker = Some(broker.broker().clone()));
             started.broker = Some(broker);
         }

@@ -88,7 +88,7 @@ macro_rules! alarm_codes {
 impl AlarmCode {
     /// Whether nothing has failed, and it may be what the operator intends. It is shown, but fails no command.
     pub fn is_notice(self) -> bool {
-        matches!(self, Self::ClientThrottled | Self::CertificateExpiring)
+        matches!(self, Self::ClientThrottled | Self::CertificateExpiring | Self::DnsSlow)
     }
 }
 
@@ -186,4 +186,6 @@ alarm_codes! {
     /// A quota keeps delaying a client.
     ClientThrottled = "client-throttled", Warning, Broker, [],
         Some("klamm_quota_throttle_seconds_total"), "operate/acls-and-quotas";
+    /// Lookups of other nodes' names are slow or fail, so their last addresses are used.
+    DnsSlow = "dns-slow", Warning, Broker, [], None, "operate/findings";
 }

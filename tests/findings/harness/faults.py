@@ -1,6 +1,8 @@
 """Disks, links and system calls that a scenario can make fail."""
 
+import re
 import socket
+import struct
 import threading
 from contextlib import suppress
 from pathlib import Path
@@ -26,6 +28,33 @@ class Disk:
 
     def thaw(self) -> None:
         self.cluster.shell(f"fsfreeze --unfreeze {self.at}", check=False)
+
+
+class NameServer:
+    """Answers that `nodeN.klamm.test` has the address of node N, unless it is silent."""
+
+    def __init__(self, cluster: Cluster, host: str) -> None:
+        self.host = host
+        self._is_silent = False
+        server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        server.bind((host, 53))
+        threading.Thread(target=self._serve, args=(server, cluster), daemon=True).start()
+
+    def silence(self) -> None:
+        self._is_silent = True
+
+    def repair(self) -> None:
+        self._is_silent = False
+
+    def _serve(self, server: socket.socket, cluster: Cluster) -> None:
+        while True:
+            # The messages are those of RFC 1035, section 4.1.
+            query, client = server.recvfrom(512)
+            question = query[12 : query.index(0, 12) + 5]
+            node = re.fullmatch(rb".node(\d)\x05klamm\x04test\0\0\x01\0\x01", question, re.DOTALL)
+            answer = struct.pack("!HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(cluster.host(int(node[1]))) if node else b""
+            if not self._is_silent:
+                server.sendto(query[:2] + struct.pack("!5H", 0x8180, 1, bool(answer), 0, 0) + question + answer, client)
 
 
 class Firewall:

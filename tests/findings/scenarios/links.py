@@ -1,7 +1,7 @@
 """Brokers that run, but that clients or other brokers do not reach."""
 
-from harness import Cluster, scenario
-from harness.faults import Firewall
+from harness import Cluster, scenario, wait_for
+from harness.faults import Firewall, NameServer
 
 ADVERTISED = "PLAINTEXT://{host}:9092,INTERNAL://{host}:9095"
 
@@ -49,3 +49,25 @@ def a_firewall_that_refuses_new_connections_is_opened(cluster: Cluster) -> None:
     firewall.refuse_new()
     cluster.create("refunds", 2)
     cluster.expect("fetch-failing").follow({"open the route": firewall.open}, when="is right")
+
+
+@scenario("dns-slow")
+def a_node_restarts_while_a_name_server_is_silent(cluster: Cluster) -> None:
+    first, second = NameServer(cluster, "127.0.0.53"), NameServer(cluster, "127.0.0.54")
+    (cluster.path / "resolv.conf").write_text(f"nameserver {first.host}\nnameserver {second.host}\noptions timeout:2\n")
+    cluster.shell("mount --bind resolv.conf /etc/resolv.conf")
+    settings = {
+        "controller.quorum.voters": ",".join(f"{one}@node{one}.klamm.test:9093" for one in (1, 2, 3)),
+        "advertised.listeners": "PLAINTEXT://node{id}.klamm.test:9092,CONTROLLER://node{id}.klamm.test:9093",
+    }
+    cluster.start(3, settings)
+    cluster.create("orders", 3)
+    cluster.write("orders")
+    first.silence()
+    cluster.nodes[1].restart()
+    cluster.klamm("cluster health --wait 120 --brokers 3")
+    cluster.write("orders")
+    finding = cluster.expect("dns-slow", saying=".klamm.test takes")
+    # A notice fails no command.
+    wait_for("exit code 0", lambda: cluster.klamm("why"))
+    finding.follow({"repair the name servers": first.repair})

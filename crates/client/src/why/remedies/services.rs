@@ -56,6 +56,9 @@ pub(super) fn remedies(code: AlarmCode, alarms: &[(BrokerId, &BrokerAlarm)]) -> 
             "let the broker read the registry's topic: klamm.registry.client.config needs credentials with Read on it. \
              Restart the node if you change that file",
         ),
+        AlarmCode::DnsSlow => vec![
+            Remedy::new().act("repair the name servers in these nodes' /etc/resolv.conf, or remove the failed one there"),
+        ],
         AlarmCode::VoterMissing => for_missing_voters(alarms),
         AlarmCode::DeadLettersFailing => for_dead_letters(first),
         AlarmCode::MessageLimitTooHigh => for_message_limits(alarms),
