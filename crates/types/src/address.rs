@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-/// A host name or IP address with a port. The name is resolved for each new connection.
+/// A host name or IP address with a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 #[display("{}", format_address(host, *port))]
 pub struct NodeAddress {
