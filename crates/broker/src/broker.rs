@@ -15,7 +15,6 @@ mod defaults_alarm;
 mod message_limits;
 mod ports;
 mod progress;
-mod release;
 mod start;
 
 use std::collections::BTreeMap;
@@ -292,6 +291,14 @@ impl Broker {
             }
             statuses = dirs.changed_from(&statuses).await;
         }
+    }
+
+    /// Requests a controlled shutdown, and waits until other brokers lead. Clients are served meanwhile.
+    ///
+    /// # Errors
+    /// See [`BrokerLifecycle::shut_down`].
+    pub async fn release_leaderships(&self, deadline: Deadline) -> Result<(), NotReleased> {
+        self.lifecycle.shut_down(deadline).await
     }
 
     /// Hands over the leaderships, stops replication, closes the logs, writes the clean-shutdown marker, and

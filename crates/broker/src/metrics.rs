@@ -31,8 +31,6 @@ counters! {
     failed_appends,
     /// Batches that were rejected because they exceeded `socket.request.max.bytes`.
     oversized_batches,
-    /// Appends that were acknowledged before they were replicated, with `acks=1`.
-    unreplicated_acks,
     /// Failed logs, failed reads and writes without room. They wake the scans that deal with them.
     replica_faults,
     /// Bytes of segments that the log cleaner has read.

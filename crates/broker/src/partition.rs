@@ -48,7 +48,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -129,8 +129,6 @@ struct Shared {
     disks: PartitionDisks,
     /// Whether the disk was found full or demoted, and this is not reported yet.
     lacks_room: AtomicBool,
-    /// The highest epoch for which a successor has asked for a handover.
-    requested_epoch: AtomicI32,
     /// See [`PartitionHandle::read_permits`].
     reads: OnceLock<[Arc<Semaphore>; 2]>,
     appends: WaitingAppends,
@@ -147,9 +145,7 @@ struct State {
     deletions: BTreeMap<DeletionId, deletion::Waiting>,
     /// The last id given to an append, deletion or follower fetch.
     last_id: u64,
-    /// The end of the last append that was acknowledged with `acks=1`.
-    unreplicated_end: Offset,
-    /// Another broker is elected for this epoch, so earlier ones acknowledge nothing with `acks=1`.
+    /// See [`PartitionHandle::hand_over`].
     successor_epoch: LeaderEpoch,
     /// The time for which the timer is set, if it is.
     wakeup: Option<Timestamp>,
@@ -207,7 +203,6 @@ impl PartitionHandle {
                 traffic: PartitionTraffic::default(),
             },
             lacks_room: AtomicBool::new(false),
-            requested_epoch: AtomicI32::new(-1),
             disks: PartitionDisks::new(disk),
             reads: OnceLock::new(),
             appends: WaitingAppends::default(),
@@ -219,7 +214,6 @@ impl PartitionHandle {
                 turn: None,
                 deletions: BTreeMap::new(),
                 last_id: 0,
-                unreplicated_end: Offset::ZERO,
                 successor_epoch: LeaderEpoch::NONE,
                 wakeup: None,
                 ticked_at: Timestamp::NONE,
@@ -279,14 +273,6 @@ impl PartitionHandle {
         self.adopt_log_start(&mut state);
         self.update_lack(&mut state);
         self.leave(state);
-    }
-
-    pub(crate) fn note_hand_over_request(&self, epoch: LeaderEpoch) {
-        self.shared.requested_epoch.fetch_max(epoch.0, Ordering::Relaxed);
-    }
-
-    pub(crate) fn has_hand_over_request(&self, epoch: LeaderEpoch) -> bool {
-        self.shared.requested_epoch.load(Ordering::Relaxed) >= epoch.0
     }
 
     /// Marks the replica for a report that its disk is full or demoted. Returns whether it was marked

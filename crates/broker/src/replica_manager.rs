@@ -2,7 +2,6 @@
 
 mod apply;
 mod demotion;
-mod holds;
 mod idleness;
 mod lags;
 mod maintenance;
@@ -39,8 +38,6 @@ use crate::storage::moves::DirMoves;
 use crate::tier::Tier;
 
 pub use crate::partition_unavailable::PartitionUnavailable;
-pub(crate) use holds::Election;
-use holds::Hold;
 use idleness::Idleness;
 pub use lags::{LaggingReplica, ReplicaLags};
 pub(crate) use offline::UnreportedReplica;
@@ -64,7 +61,6 @@ pub struct ReplicaManager {
     timers: PartitionTimers,
     /// Ordered, so that a scan visits the replicas roughly as they lie in memory.
     hosted: RwLock<BTreeMap<Key, Hosted>>,
-    holds: Mutex<BTreeMap<Key, Hold>>,
     pub(crate) idleness: Idleness,
     pub(crate) removed: RemovedLogs,
     moves: Arc<DirMoves>,
@@ -123,7 +119,6 @@ impl ReplicaManager {
             context: Arc::new(context),
             dirs,
             hosted: RwLock::default(),
-            holds: Mutex::default(),
             removed: RemovedLogs::default(),
             requested_scrubs: RequestedScrubs::default(),
             store_watch: StoreWatch::default(),
@@ -180,11 +175,6 @@ impl ReplicaManager {
             Hosted::Offline { .. } => None,
         });
         online.collect()
-    }
-
-    /// Whether this broker has acknowledged records before they were replicated.
-    pub(crate) fn needs_hand_over(&self) -> bool {
-        self.context.metrics.unreplicated_acks.get() > 0
     }
 
     /// Returns none if it would have to wait for the list of replicas.

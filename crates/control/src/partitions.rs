@@ -15,3 +15,4 @@ pub(crate) mod recovery;
 pub(crate) mod replication_control;
 pub(crate) mod settings;
 pub(crate) mod store_access;
+mod transfer;

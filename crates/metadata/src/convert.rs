@@ -4,6 +4,7 @@
 //! different images on two nodes at the same offset.
 
 pub(crate) mod history;
+mod partitions;
 mod planner_flags;
 pub(crate) mod tiers;
 mod trash;
@@ -11,16 +12,16 @@ mod trash;
 use bytes::Bytes;
 use klamm_pb::metadata::v1 as pb;
 use klamm_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionId, ProducerId, QuorumId, TopicId,
-    TopicName, TopicNameError,
+    BrokerEpoch, BrokerId, Offset, PartitionId, ProducerId, QuorumId, TopicId, TopicName, TopicNameError,
 };
 use prost::Message;
 
 use crate::{
     BrokerChanged, BrokerRegistration, ConfigResource, DirectoryId, Endpoint, FeatureRange, IncarnationId,
-    KLAMM_VERSION, LeaderRecovery, MetadataRecord, PartitionChanged, PartitionError, PartitionRegistration,
-    PlannerFlags, ReplicasOffline, SecurityProtocol,
+    KLAMM_VERSION, LeaderRecovery, MetadataRecord, PartitionError, PlannerFlags, ReplicasOffline,
+    SecurityProtocol,
 };
+use partitions::{from_partition, from_partition_changed, to_partition, to_partition_changed};
 
 /// The most bytes that one encoded batch may have, 16 MiB: some 100,000 changes of partitions.
 pub const BATCH_BYTES_MAX: usize = 16 << 20;
@@ -35,6 +36,9 @@ const VERSION_2: u32 = 2;
 /// For partitions with an unverified ELR or the planner's flags, or a change of them. `control` allows that
 /// from `metadata.version` 8 on.
 const VERSION_3: u32 = 3;
+
+/// For partitions with a transfer of their leadership. `control` allows that from level 1 of [`KLAMM_VERSION`] on.
+const VERSION_4: u32 = 4;
 
 /// Why bytes cannot be decoded as metadata records.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
@@ -172,6 +176,10 @@ fn to_envelope(record: &MetadataRecord) -> pb::RecordEnvelope {
 /// The lowest version that can represent `record`.
 fn version_of(record: &MetadataRecord) -> u32 {
     let (last_unclean_epoch, has_newest_field) = match record {
+        MetadataRecord::PartitionCreated { registration, .. } if registration.transfer.is_some() => {
+            return VERSION_4;
+        }
+        MetadataRecord::PartitionChanged(change) if change.transfer.is_some() => return VERSION_4,
         MetadataRecord::PartitionCreated { registration, .. } => (
             registration.last_unclean_epoch,
             !registration.unverified_elr.is_empty() || registration.planner_flags != PlannerFlags::default(),
@@ -195,7 +203,7 @@ fn from_envelope(envelope: pb::RecordEnvelope) -> Result<MetadataRecord, RecordE
     let record_type = T::try_from(number).map_err(|_| RecordError::UnknownType { record_type: number })?;
     let version = envelope.version;
     let newest = match record_type {
-        T::PartitionCreated | T::PartitionChanged => VERSION_3,
+        T::PartitionCreated | T::PartitionChanged => VERSION_4,
         T::FeatureLevelSet => VERSION_2,
         _ => VERSION_1,
     };
@@ -205,7 +213,11 @@ fn from_envelope(envelope: pb::RecordEnvelope) -> Result<MetadataRecord, RecordE
     let record = from_payload(record_type, envelope.payload)?;
     let needed = version_of(&record);
     if needed > version {
-        let field = if needed == VERSION_3 { "unverified_elr" } else { "last_unclean_epoch" };
+        let field = match needed {
+            VERSION_4 => "transfer",
+            VERSION_3 => "unverified_elr",
+            _ => "last_unclean_epoch",
+        };
         return Err(RecordError::BadField { field, value: i64::from(version) });
     }
     Ok(record)
@@ -370,92 +382,6 @@ fn from_broker_changed(message: pb::BrokerChanged) -> Result<BrokerChanged, Reco
         fenced: message.fenced,
         shutting_down: message.shutting_down,
         cordoned: message.cordoned,
-    })
-}
-
-fn to_partition(topic: TopicId, partition: PartitionId, r: &PartitionRegistration) -> pb::PartitionCreated {
-    pb::PartitionCreated {
-        topic_id: to_bytes(topic.0),
-        partition_id: partition.0,
-        replicas: to_ids(&r.replicas),
-        isr: to_ids(&r.isr),
-        elr: to_ids(&r.elr),
-        unverified_elr: to_ids(&r.unverified_elr),
-        last_known_elr: to_ids(&r.last_known_elr),
-        adding: to_ids(&r.adding),
-        removing: to_ids(&r.removing),
-        leader: r.leader.unwrap_or(BrokerId::NONE).0,
-        leader_epoch: r.leader_epoch.0,
-        partition_epoch: r.partition_epoch.0,
-        recovery: recovery_to_pb(r.recovery).into(),
-        last_unclean_epoch: r.last_unclean_epoch.map(|epoch| epoch.0),
-        marks: (r.planner_flags != PlannerFlags::default()).then(|| planner_flags::to_pb(r.planner_flags)),
-    }
-}
-
-fn from_partition(message: pb::PartitionCreated) -> Result<MetadataRecord, RecordError> {
-    let registration = PartitionRegistration {
-        replicas: from_ids(message.replicas),
-        isr: from_ids(message.isr),
-        elr: from_ids(message.elr),
-        unverified_elr: from_ids(message.unverified_elr),
-        last_known_elr: from_ids(message.last_known_elr),
-        adding: from_ids(message.adding),
-        removing: from_ids(message.removing),
-        leader: leader(message.leader)?,
-        leader_epoch: LeaderEpoch(message.leader_epoch),
-        partition_epoch: PartitionEpoch(message.partition_epoch),
-        recovery: recovery_from_pb(message.recovery)?,
-        last_unclean_epoch: message.last_unclean_epoch.map(LeaderEpoch),
-        planner_flags: message.marks.map(planner_flags::from_pb).transpose()?.unwrap_or_default(),
-    };
-    registration.check().map_err(RecordError::BadPartition)?;
-    Ok(MetadataRecord::PartitionCreated {
-        topic: topic_id(&message.topic_id)?,
-        partition: partition_id(message.partition_id)?,
-        registration,
-    })
-}
-
-fn to_partition_changed(change: &PartitionChanged) -> pb::PartitionChanged {
-    let ids = |ids: &Option<Vec<BrokerId>>| ids.as_ref().map(|ids| pb::BrokerIds { ids: to_ids(ids) });
-    pb::PartitionChanged {
-        topic_id: to_bytes(change.topic.0),
-        partition_id: change.partition.0,
-        replicas: ids(&change.replicas),
-        isr: ids(&change.isr),
-        elr: ids(&change.elr),
-        unverified_elr: ids(&change.unverified_elr),
-        last_known_elr: ids(&change.last_known_elr),
-        adding: ids(&change.adding),
-        removing: ids(&change.removing),
-        leader: change.leader.map(|leader| leader.unwrap_or(BrokerId::NONE).0),
-        leader_epoch: change.leader_epoch.0,
-        partition_epoch: change.partition_epoch.0,
-        recovery: change.recovery.map(|recovery| recovery_to_pb(recovery).into()),
-        last_unclean_epoch: change.last_unclean_epoch.map(|epoch| epoch.0),
-        marks: change.planner_flags.map(planner_flags::to_pb),
-    }
-}
-
-fn from_partition_changed(message: pb::PartitionChanged) -> Result<PartitionChanged, RecordError> {
-    let ids = |ids: Option<pb::BrokerIds>| ids.map(|ids| from_ids(ids.ids));
-    Ok(PartitionChanged {
-        topic: topic_id(&message.topic_id)?,
-        partition: partition_id(message.partition_id)?,
-        replicas: ids(message.replicas),
-        isr: ids(message.isr),
-        elr: ids(message.elr),
-        unverified_elr: ids(message.unverified_elr),
-        last_known_elr: ids(message.last_known_elr),
-        adding: ids(message.adding),
-        removing: ids(message.removing),
-        leader: message.leader.map(leader).transpose()?,
-        leader_epoch: LeaderEpoch(message.leader_epoch),
-        partition_epoch: PartitionEpoch(message.partition_epoch),
-        recovery: message.recovery.map(recovery_from_pb).transpose()?,
-        last_unclean_epoch: message.last_unclean_epoch.map(LeaderEpoch),
-        planner_flags: message.marks.map(planner_flags::from_pb).transpose()?,
     })
 }
 

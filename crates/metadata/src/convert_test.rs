@@ -93,6 +93,7 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
                 recovery,
                 last_unclean_epoch: unclean.map(|epoch| LeaderEpoch(epoch.min(leader_epoch))),
                 planner_flags: planner_flags(epoch),
+                transfer: transfer(epoch),
             }
         },
     )
@@ -103,6 +104,11 @@ fn planner_flags(seed: i32) -> crate::PlannerFlags {
     let reasons = [Drain, Rebuild, Factor, Rack, Disk, Balance];
     let planned_move = reasons.get(seed.unsigned_abs() as usize / 2 % 9).copied();
     crate::PlannerFlags { is_pinned: seed % 2 == 0, planned_move }
+}
+
+fn transfer(seed: i32) -> Option<klamm_types::LeaderTransfer> {
+    let successor = (seed % 5 != 0).then_some(BrokerId(seed.rem_euclid(7)));
+    (seed % 3 == 0).then_some(klamm_types::LeaderTransfer { successor, leaves_isr: seed % 2 == 0 })
 }
 
 fn partition_changed() -> impl Strategy<Value = PartitionChanged> {
@@ -139,6 +145,7 @@ fn partition_changed() -> impl Strategy<Value = PartitionChanged> {
                     recovery,
                     last_unclean_epoch: unclean.map(LeaderEpoch),
                     planner_flags: (le % 2 == 0).then(|| planner_flags(pe)),
+                    transfer: transfer(pe),
                 }
             },
         )
@@ -266,7 +273,7 @@ fn unknown_types_and_versions_are_refused() {
         );
     }
     for (record_type, versions) in
-        [(4, [0, 2, u32::MAX]), (11, [0, 2, u32::MAX]), (6, [0, 4, u32::MAX]), (7, [0, 4, u32::MAX])]
+        [(4, [0, 2, u32::MAX]), (11, [0, 2, u32::MAX]), (6, [0, 5, u32::MAX]), (7, [0, 5, u32::MAX])]
     {
         for version in versions {
             let expected = RecordError::UnknownVersion { record_type, version };

@@ -1,6 +1,6 @@
 //! What the metadata stores about a partition, the rules that this state must obey, and its changes.
 
-use klamm_types::{BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
+use klamm_types::{BrokerId, LeaderEpoch, LeaderTransfer, PartitionEpoch, PartitionId, TopicId};
 
 /// Whether a leader's log is known to hold everything that was acknowledged before it led.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -83,6 +83,8 @@ pub struct PartitionRegistration {
     /// none, or if `metadata.version` was below 2 then.
     pub last_unclean_epoch: Option<LeaderEpoch>,
     pub planner_flags: PlannerFlags,
+    /// The planned change of leader that is under way.
+    pub transfer: Option<LeaderTransfer>,
 }
 
 /// Why a registration is invalid.
@@ -132,12 +134,18 @@ impl PartitionRegistration {
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: None,
             planner_flags: PlannerFlags::default(),
+            transfer: None,
         }
     }
 
     /// The preferred leader: the first replica.
     pub fn preferred_leader(&self) -> Option<BrokerId> {
         self.replicas.first().copied()
+    }
+
+    /// The leader once the transfer under way is complete.
+    pub fn target_leader(&self) -> Option<BrokerId> {
+        self.transfer.map_or(self.leader, |transfer| transfer.successor)
     }
 
     /// Whether replicas are being added or removed.
@@ -267,6 +275,8 @@ pub struct PartitionChanged {
     pub last_unclean_epoch: Option<LeaderEpoch>,
     /// See [`PartitionRegistration::planner_flags`].
     pub planner_flags: Option<PlannerFlags>,
+    /// The transfer from now on; `None` if there is none.
+    pub transfer: Option<LeaderTransfer>,
 }
 
 impl PartitionChanged {
@@ -296,6 +306,7 @@ impl PartitionChanged {
                 .last_unclean_epoch
                 .filter(|_| old.last_unclean_epoch != new.last_unclean_epoch),
             planner_flags: (old.planner_flags != new.planner_flags).then_some(new.planner_flags),
+            transfer: new.transfer,
         }
     }
 
@@ -316,6 +327,7 @@ impl PartitionChanged {
             recovery: self.recovery.unwrap_or(old.recovery),
             last_unclean_epoch: self.last_unclean_epoch.or(old.last_unclean_epoch),
             planner_flags: self.planner_flags.unwrap_or(old.planner_flags),
+            transfer: self.transfer,
         }
     }
 }

@@ -64,6 +64,9 @@ pub struct IsrProposal {
     pub partition_epoch: PartitionEpoch,
     /// The set, in the order of broker ids.
     pub members: Vec<IsrMember>,
+    /// Empty, unless the leader asks for the election of its transfer. Then these replicas, the leader among them, have
+    /// all records that were acknowledged with `acks=1`.
+    pub drained: Vec<BrokerId>,
 }
 
 /// Something for the caller to do. Effects must be carried out in order.

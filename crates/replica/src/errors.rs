@@ -71,6 +71,15 @@ pub enum AppendError {
 }
 
 impl AppendError {
+    /// The error for an append that was not written when its leader resigned with this one.
+    pub(crate) fn before_append(self) -> Self {
+        match self {
+            Self::LeadershipLost { leader, leader_epoch } => Self::NotLeader { leader, leader_epoch },
+            Self::LogFailed { .. } => Self::LogFailed { appended: false },
+            other => other,
+        }
+    }
+
     /// Whether it is certain that nothing was appended.
     pub fn is_definite(&self) -> bool {
         match self {

@@ -68,7 +68,7 @@ pub enum Acks {
 pub struct AppendRequest {
     pub id: AppendId,
     pub acks: Acks,
-    /// Append only in this leader epoch. Coordinators set it.
+    /// Append only in this leader epoch. Coordinators and mirrors set it, and no transfer holds their appends.
     pub leader_epoch: Option<LeaderEpoch>,
     /// How long an `acks=all` append may wait for the followers. This replica's own sync may take five
     /// seconds longer.
@@ -201,7 +201,7 @@ pub enum IsrError {
     InvalidUpdateVersion,
     /// A proposed member is not eligible. The proposal was *not* applied.
     IneligibleReplica,
-    /// The proposal was applied. It completed a reassignment that moved the leader.
+    /// The proposal was applied. It completed a transfer or a reassignment, which moved the leader.
     NewLeaderElected,
 }
 
@@ -262,6 +262,9 @@ pub enum Event {
     },
     /// The log rejected the append before writing (sequence, size, ...). The caller responds to the client.
     AppendDropped { id: AppendId },
+    /// The caller has acknowledged the records before this offset, although they are not committed. It may do so only
+    /// while the replica leads and [no transfer](crate::Replica::is_transferring) is under way.
+    AcknowledgedEarly(Offset),
     /// The log accepted the records of a fetch response.
     AppendedAsFollower {
         /// The new log end.

@@ -37,6 +37,8 @@ pub enum IsrChange {
     Withdraw,
     /// The set stays the same. The leader confirms its log after an unclean election.
     ConfirmRecovery,
+    /// The set stays the same. The leader has drained, and asks for the election of its successor.
+    Transfer,
 }
 
 /// The state of a proposal's delivery.
@@ -168,7 +170,7 @@ impl Hash for PendingIsr {
         self.change.hash(state);
         let proposal = &self.proposal;
         (proposal.broker_epoch, proposal.leader_epoch, proposal.partition_epoch).hash(state);
-        proposal.members.hash(state);
+        (&proposal.members, &proposal.drained).hash(state);
         (self.attempts > 1).hash(state);
         std::mem::discriminant(&self.delivery).hash(state);
     }

@@ -2,6 +2,7 @@
 
 mod in_sync;
 mod progress;
+mod transfer;
 mod witnesses;
 
 use klamm_types::{BrokerId, EpochEntry, LeaderEpoch, Offset, Timestamp, mutant};
@@ -14,6 +15,7 @@ use crate::event::{Acks, AppendId, AppendRequest, DeletionRequest, FollowerFetch
 use crate::isr::{Delivery, IsrState};
 use crate::partition::{LogOperation, Partition, Step};
 use crate::registration::Registration;
+use transfer::Drain;
 
 pub use progress::{Fetched, FollowerProgress};
 pub use witnesses::{CONFIRMED_LEASE_MS, Confirmation, Witnesses};
@@ -30,6 +32,10 @@ pub(crate) struct Leader {
     reconsider_at: Option<Timestamp>,
     pub(crate) acks: PendingAcks,
     deletions: PendingDeletions,
+    /// The end of the records that may have been acknowledged with `acks=1`, also by earlier leaders.
+    acknowledged_end_offset: Offset,
+    /// Set while the registration has a transfer.
+    drain: Option<Box<Drain>>,
 }
 
 impl Leader {
@@ -50,8 +56,8 @@ impl Leader {
         // wrong epoch.
         partition.log.epochs.assign(entry.epoch, entry.start_offset);
         step.push(Effect::RecordEpochStart(entry));
-        let (acks, deletions) =
-            previous.map_or_else(Default::default, |leader| (leader.acks, leader.deletions));
+        let (acks, deletions, drain) =
+            previous.map_or_else(Default::default, |leader| (leader.acks, leader.deletions, leader.drain));
         let isr = IsrState::Committed(registration.in_sync_replicas.clone());
         // Positions that followers reported in an earlier epoch do not count.
         let followers = BrokerMap::new();
@@ -63,6 +69,8 @@ impl Leader {
             reconsider_at: None,
             acks,
             deletions,
+            acknowledged_end_offset: epoch_start_offset,
+            drain,
         };
         leader.adopt_replicas(registration, partition.broker, step.now);
         leader.on_in_sync_set_known(partition, step);
@@ -99,6 +107,9 @@ impl Leader {
 
     /// Ends the leadership. Pending requests get an error, since their result is unknown.
     pub(crate) fn resign(mut self, append: AppendError, deletion: DeletionError, step: &mut Step<'_>) {
+        if let Some(drain) = &mut self.drain {
+            drain.reject_held(append.before_append(), step);
+        }
         while let Some(id) = self.acks.pop_any() {
             step.push(Effect::CompleteAppend { id, outcome: Err(append) });
         }
@@ -147,6 +158,9 @@ impl Leader {
             }
             step.push(Effect::AdvanceLogEnd(records.end));
             partition.request_flush(step);
+        }
+        if request.acks == Acks::Leader {
+            self.on_acknowledged_early(records.end);
         }
         match request.acks {
             Acks::None | Acks::Leader => {
@@ -227,6 +241,7 @@ impl Leader {
         while let Some(id) = self.deletions.pop_expired(step.now) {
             step.push(Effect::CompleteDeletion { id, outcome: Err(DeletionError::TimedOut) });
         }
+        self.update_drain(partition, step);
         self.maybe_propose(partition, step);
         // A replica that was about to join may have exceeded the lag limit.
         self.maybe_advance_high_watermark(partition, step);
@@ -249,10 +264,12 @@ impl Leader {
             // A tick removes a member from the set only if no change is pending. Other replicas matter only
             // once, at the moment they exceed the limit.
             let changes = ends > ticked_at || (may_propose && self.isr.committed().contains(broker));
-            (is_lagging && changes).then_some(ends)
+            let silent_at = progress.silent_at().filter(|at| *at > ticked_at);
+            changes.then_some(ends).into_iter().chain(silent_at).min().filter(|_| is_lagging)
         });
         let lag = lag.min();
-        [retry, self.reconsider_at, lag, self.acks.next_deadline(), self.deletions.next_deadline()]
+        let drain = self.drain.as_ref().and_then(|drain| drain.next_wakeup(ticked_at));
+        [retry, self.reconsider_at, lag, drain, self.acks.next_deadline(), self.deletions.next_deadline()]
             .into_iter()
             .flatten()
             .min()

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
-use klamm_types::{Backoff, BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
+use klamm_types::{
+    Backoff, BrokerEpoch, BrokerId, LeaderEpoch, LeaderTransfer, Offset, PartitionEpoch, Timestamp,
+};
 
 use crate::broker_map::BrokerMap;
 use crate::effect::{Effect, Effects, FetchBounds};
 use crate::event::{AppendRequest, FetchedRecords, FlushToken, TieredStart};
+use crate::isr::IsrChange;
 use crate::log_position::LogPosition;
 use crate::registration::{BrokerState, Durability, LeaderRecovery, Registration, ReplicaConfig};
 
@@ -91,6 +94,10 @@ impl Partition {
         self.registration.as_ref().and_then(|registration| registration.leader)
     }
 
+    pub(crate) fn transfer(&self) -> Option<LeaderTransfer> {
+        self.registration.as_ref()?.transfer
+    }
+
     pub(crate) fn required_in_sync(&self) -> usize {
         let required = |known: &Registration| known.effective_min_in_sync_replicas(&self.config);
         let accepted = self.accepted_minimum.map_or(0, |(_, minimum)| minimum);
@@ -126,12 +133,15 @@ impl Partition {
         epoch: PartitionEpoch,
         in_sync: &BTreeSet<BrokerId>,
         minimum: usize,
+        change: IsrChange,
     ) {
         self.accepted_minimum = Some((epoch, minimum));
         let Some(registration) = &mut self.registration else { return };
         registration.partition_epoch.advance_to(epoch);
         registration.in_sync_replicas.clone_from(in_sync);
         registration.recovery = LeaderRecovery::Recovered;
+        // The leader is still the same, so the controller has cancelled the transfer.
+        registration.transfer.take_if(|_| change == IsrChange::Transfer);
     }
 
     pub(crate) fn fetch_bounds(&self, offset: Offset) -> FetchBounds {

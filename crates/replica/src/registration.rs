@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
+use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, LeaderTransfer, PartitionEpoch};
 
 /// Whether the leader still has to confirm its log after an unclean election (KIP-704).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -30,6 +30,7 @@ pub struct Registration {
     /// below a high watermark; those of this epoch and later may not. Kept after the recovery, so that a
     /// replica that was down during the election may still truncate.
     pub last_unclean_epoch: Option<LeaderEpoch>,
+    pub transfer: Option<LeaderTransfer>,
 }
 
 /// The registration of one broker.

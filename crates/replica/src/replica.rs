@@ -36,7 +36,7 @@ pub(crate) enum Role {
 /// |---|---|---|---|---|
 /// | `RegistrationChanged`, higher leader epoch | takes its role | cancels its fetch, takes its role | answers `LeadershipLost` unless it leads again | stays |
 /// | `RegistrationChanged`, same leader epoch | takes its role | asks again if it backed off | settles or keeps its proposal | stays |
-/// | `AppendRequested` | refuses | refuses | `Append`, or refuses | refuses |
+/// | `AppendRequested` | refuses | refuses | `Append`, holds or refuses | refuses |
 /// | `FollowerFetched` | refuses | refuses | answers or refuses | refuses |
 /// | `FollowerFlushed` | ignores | ignores | notes, may advance | ignores |
 /// | `FollowerDisconnected` | ignores | ignores | notes, may advance | ignores |
@@ -116,6 +116,11 @@ impl Replica {
             }
             Event::AppendDropped { id } => {
                 self.take_append(id);
+            }
+            Event::AcknowledgedEarly(end_offset) => {
+                if let Role::Leader(leader) = &mut self.role {
+                    leader.on_acknowledged_early(end_offset);
+                }
             }
             Event::AppendedAsFollower { log_end_offset } => {
                 self.on_appended_as_follower(log_end_offset, step);
@@ -306,6 +311,11 @@ impl Replica {
 
     fn on_append_requested(&mut self, request: AppendRequest, step: &mut Step<'_>) {
         self.expect_no_operation();
+        let request = match &mut self.role {
+            Role::Leader(leader) => leader.unless_held(request, step.now),
+            Role::Unassigned | Role::Follower(_) | Role::Failed => Some(request),
+        };
+        let Some(request) = request else { return };
         match self.try_admit(&request, step.now) {
             Ok(()) => leader::begin_append(request, &mut self.partition, step),
             Err(rejection) => {

@@ -171,6 +171,7 @@ mod tests {
             partition_epoch: PartitionEpoch(epoch),
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: None,
+            transfer: None,
         };
         Input::ImageApplied { config: ReplicaConfig::default(), registration, brokers: BrokerStates::new() }
     }

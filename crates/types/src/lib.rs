@@ -21,6 +21,7 @@ mod epoch;
 mod error_code;
 mod ids;
 mod leader_epochs;
+mod leader_transfer;
 mod mirror;
 mod mutants;
 mod offset;
@@ -42,6 +43,7 @@ pub use epoch::{BrokerEpoch, CoordinatorEpoch, LeaderEpoch, PartitionEpoch, Prod
 pub use error_code::ErrorCode;
 pub use ids::{BrokerId, PartitionId, ProducerId, QuorumId, SCHEMA_ID_MAX, TopicId, TopicIdError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, EpochOrderError, LeaderEpochCache};
+pub use leader_transfer::LeaderTransfer;
 pub use mirror::record::{Completion, Gap, GapCause, MirrorFailure, MirrorKey, MirrorStop, PartitionRecord};
 pub use mirror::{
     MIRROR_PRODUCER_IDS, MIRROR_SOURCE, MIRROR_STATE, MirrorRefusal, MirrorState, RECOVERY_SOURCE,

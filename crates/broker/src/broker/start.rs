@@ -105,7 +105,7 @@ impl StartingBroker {
             Links { identity, clock, controller, metadata, replicas, peer_links: PeerLinks::default() };
         let loader = MetadataLoader::new(links.controller.clone(), Arc::clone(&links.metadata))
             .with_publisher(PartnerCounter { me: options.config.node_id, links: links.peer_links.clone() })
-            .with_publisher(Handovers::new(Arc::clone(&links.replicas), links.peers(&options)))
+            .with_publisher(Handovers { replicas: Arc::clone(&links.replicas), peers: links.peers(&options) })
             .with_publisher(Arc::clone(&links.replicas))
             .with_store(Arc::clone(&store));
         let following = follow_other_replicas(Arc::clone(&links.replicas), links.peers(&options));

@@ -188,7 +188,7 @@ fn undecided(error: &ControllerError) -> IsrResponse {
 }
 
 fn to_pb(proposed: &Proposed) -> pb::IsrProposal {
-    let IsrProposal { leader_epoch, partition_epoch, members, .. } = &proposed.proposal;
+    let IsrProposal { leader_epoch, partition_epoch, members, drained, .. } = &proposed.proposal;
     let isr = members
         .iter()
         .map(|member| pb::IsrMember { broker_id: member.broker.0, broker_epoch: member.broker_epoch.0 });
@@ -200,6 +200,7 @@ fn to_pb(proposed: &Proposed) -> pb::IsrProposal {
         isr: isr.collect(),
         // A proposal always confirms the leader's log.
         recovery: LeaderRecovery::Recovered.into(),
+        drained: drained.iter().map(|broker| broker.0).collect(),
     }
 }
 

@@ -42,6 +42,7 @@ impl Running {
             broker_epoch: BrokerEpoch(broker_epoch),
             leader_epoch: LeaderEpoch(4),
             partition_epoch: PartitionEpoch(7),
+            drained: Vec::new(),
             members: vec![
                 IsrMember { broker: BrokerId(1), broker_epoch: BrokerEpoch(broker_epoch) },
                 IsrMember { broker: BrokerId(2), broker_epoch: BrokerEpoch(12) },

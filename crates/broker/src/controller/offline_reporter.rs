@@ -147,6 +147,7 @@ fn to_pb(replica: UnreportedReplica) -> pb::OfflineReplica {
         topic_id: Bytes::copy_from_slice(&replica.topic.0),
         partition_id: replica.partition.0,
         leader_epoch: replica.leader_epoch.0,
+        is_stuck: replica.is_stuck,
     }
 }
 

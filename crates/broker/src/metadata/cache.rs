@@ -31,27 +31,8 @@ pub struct NotApplied {
 pub struct MetadataCache {
     image: ArcSwap<MetadataImage>,
     applied: watch::Sender<Offset>,
-    /// For each handover in progress, the last offset before its election.
-    unsettled: watch::Sender<Vec<Offset>>,
     suspected_brokers: SuspectedBrokers,
     recently_fenced: RecentlyFenced,
-}
-
-/// Holds back [`MetadataCache::settled_offset`] until it is dropped.
-#[derive(Debug)]
-pub(crate) struct Unsettled {
-    offsets: watch::Sender<Vec<Offset>>,
-    after: Offset,
-}
-
-impl Drop for Unsettled {
-    fn drop(&mut self) {
-        self.offsets.send_modify(|offsets| {
-            if let Some(position) = offsets.iter().position(|offset| *offset == self.after) {
-                offsets.swap_remove(position);
-            }
-        });
-    }
 }
 
 impl Default for MetadataCache {
@@ -71,7 +52,6 @@ impl MetadataCache {
         Self {
             image: ArcSwap::from_pointee(image),
             applied,
-            unsettled: watch::Sender::default(),
             suspected_brokers: SuspectedBrokers::default(),
             recently_fenced: RecentlyFenced::default(),
         }
@@ -132,26 +112,6 @@ impl MetadataCache {
             // The sender lives as long as `self`.
             Err(_) => std::future::pending().await,
         }
-    }
-
-    /// The applied offset, but before any election whose handover is in progress. The controller lets a broker shut down
-    /// once the others report such an offset.
-    pub(crate) fn settled_offset(&self) -> Offset {
-        let applied = self.applied_offset();
-        self.unsettled.borrow().iter().fold(applied, |settled, offset| settled.min(*offset))
-    }
-
-    pub(crate) async fn until_settled_past(&self, offset: Offset) {
-        self.applied_past(offset).await;
-        // It cannot fail while `self` has the sender.
-        drop(
-            self.unsettled.subscribe().wait_for(|offsets| offsets.iter().all(|after| *after > offset)).await,
-        );
-    }
-
-    pub(crate) fn unsettle_after(&self, after: Offset) -> Unsettled {
-        self.unsettled.send_modify(|offsets| offsets.push(after));
-        Unsettled { offsets: self.unsettled.clone(), after }
     }
 
     /// Records that the stream from this epoch of `broker` broke. The broker may be dead, and then its
@@ -241,19 +201,6 @@ mod tests {
         let cache = MetadataCache::new();
         apply(&cache, &MetadataRecord::BrokerRegistered(registration(7)));
         cache
-    }
-
-    #[tokio::test]
-    async fn an_election_is_settled_when_all_its_handovers_have_ended() {
-        let cache = cache();
-        let first = cache.unsettle_after(Offset(0));
-        let second = cache.unsettle_after(Offset(0));
-        apply(&cache, &MetadataRecord::BrokerRegistered(registration(8)));
-        let mut settled = std::pin::pin!(cache.until_settled_past(Offset(0)));
-        drop(first);
-        assert_eq!((cache.settled_offset(), settled.as_mut().now_or_never()), (Offset(0), None));
-        drop(second);
-        assert_eq!((cache.settled_offset(), settled.now_or_never()), (Offset(1), Some(())));
     }
 
     #[tokio::test(start_paused = true)]

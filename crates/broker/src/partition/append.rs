@@ -57,7 +57,8 @@ pub struct Appended {
     pub log_start_offset: Offset,
 }
 
-/// An append that has been written to the log or rejected, and may not be acknowledged yet.
+/// An append that has been written to the log or rejected, and may not be acknowledged yet. During a transfer of the
+/// leadership, a rejection waits until clients can find the next leader.
 #[derive(Debug)]
 #[must_use = "`done` returns whether the append was acknowledged"]
 pub struct PendingAppend(Outcome);
@@ -65,7 +66,13 @@ pub struct PendingAppend(Outcome);
 #[derive(Debug)]
 enum Outcome {
     Known(Result<Appended, AppendFailure>),
-    Awaited { answer: oneshot::Receiver<AppendOutcome>, append_time: Timestamp, held: Option<Box<HeldAck>> },
+    /// It is not written, and will be rejected.
+    Delayed(oneshot::Receiver<AppendOutcome>),
+    Awaited {
+        answer: oneshot::Receiver<AppendOutcome>,
+        append_time: Timestamp,
+        held: Option<Box<HeldAck>>,
+    },
 }
 
 impl PendingAppend {
@@ -74,8 +81,13 @@ impl PendingAppend {
     pub fn known(&self) -> Option<&Result<Appended, AppendFailure>> {
         match &self.0 {
             Outcome::Known(outcome) => Some(outcome),
-            Outcome::Awaited { .. } => None,
+            Outcome::Delayed(_) | Outcome::Awaited { .. } => None,
         }
+    }
+
+    /// Whether it is not written, and its rejection waits for the end of a transfer.
+    pub fn is_delayed(&self) -> bool {
+        matches!(self.0, Outcome::Delayed(_))
     }
 
     /// Waits until the append is acknowledged or has failed, at most for [`AppendOptions::timeout`]. The
@@ -84,6 +96,10 @@ impl PendingAppend {
     pub async fn done(self) -> Result<Appended, AppendFailure> {
         match self.0 {
             Outcome::Known(outcome) => outcome,
+            Outcome::Delayed(answer) => acknowledged(
+                answer.await.unwrap_or(Err(AppendError::LogFailed { appended: false })),
+                Timestamp::NONE,
+            ),
             Outcome::Awaited { mut answer, append_time, held } => {
                 let outcome = match held {
                     None => answer.await,
@@ -116,7 +132,7 @@ impl PartitionHandle {
                 metrics.bytes_in.add(bytes);
                 self.traffic.bytes_in.add(bytes);
             }
-            Outcome::Known(Err(_)) => metrics.failed_appends.add(1),
+            Outcome::Known(Err(_)) | Outcome::Delayed(_) => metrics.failed_appends.add(1),
         }
         PendingAppend(outcome)
     }
@@ -139,8 +155,13 @@ impl PartitionHandle {
         begun.map_err(|error| LogAppendError::Producer(error).into())
     }
 
-    /// Stops acknowledging with `acks=1`, because `successor` is elected for `epoch`. Returns whether there is nothing
-    /// left to wait for.
+    /// Whether this replica leads, and no hung write keeps it from serving its followers.
+    pub(crate) fn can_drain(&self) -> bool {
+        self.role.load().is_leader && !self.shared.disks.current().hangs_in_writes()
+    }
+
+    /// Stops acknowledging with `acks=1`, because `successor` is elected for `epoch` without a transfer, as happens
+    /// until the upgrade is finalized. Returns whether there is nothing left to wait for.
     pub fn hand_over(&self, successor: BrokerId, epoch: LeaderEpoch) -> bool {
         // A write that hangs may hold the log's lock, and then no follower is served.
         if self.shared.disks.current().hangs_in_writes() {
@@ -148,29 +169,8 @@ impl PartitionHandle {
         }
         let Ok(mut state) = self.enter() else { return true };
         state.successor_epoch = state.successor_epoch.max(epoch);
-        state.replica.leader_epoch() >= epoch || !self.lacks_acknowledged(&state, successor)
-    }
-
-    /// Whether this replica leads, and an election could lose records that were acknowledged with `acks=1`.
-    pub(crate) fn awaits_followers(&self) -> bool {
-        !self.shared.disks.current().hangs_in_writes()
-            && self.enter().is_ok_and(|state| {
-                self.role.load().in_sync_replicas.iter().any(|id| self.lacks_acknowledged(&state, *id))
-            })
-    }
-
-    /// Whether another replica may lead next.
-    pub(super) fn is_leaving(&self, state: &State) -> bool {
-        state.replica.leader_epoch() < state.successor_epoch
-            || self.context.lease.is_retired() && self.role.load().replicas > 1
-    }
-
-    fn lacks_acknowledged(&self, state: &State, follower: BrokerId) -> bool {
-        // The previous leader may have acknowledged the records from before this epoch.
-        let end =
-            state.unreplicated_end.max(self.role.load().epoch_start_offset).min(self.log().log_end_offset());
-        end > self.log().high_watermark()
-            && state.replica.follower(follower).is_some_and(|progress| !progress.holds_all(end))
+        let replica = &state.replica;
+        replica.leader_epoch() >= epoch || replica.is_failed() || replica.is_drained_to(successor)
     }
 
     fn try_append(&self, records: Bytes, options: &AppendOptions) -> Outcome {
@@ -192,7 +192,7 @@ impl PartitionHandle {
         if let Err(refusal) = self.admit_writer(state, || records.sequenced_producer()) {
             return Outcome::Known(Err(refusal.into()));
         }
-        if options.acks == Acks::Leader && self.is_leaving(state) {
+        if options.acks == Acks::Leader && state.replica.leader_epoch() < state.successor_epoch {
             return Outcome::Known(Err(AppendError::LeaseExpired.into()));
         }
         let first_sequence = options.first_sequence;
@@ -214,6 +214,7 @@ impl PartitionHandle {
                 self.rejected(rejection, first_sequence.is_some_and(|first| first.is_expected))
             )),
             (None, Some(outcome)) => Outcome::Known(acknowledged(outcome, append_time)),
+            (None, None) if io.appended.is_none() => Outcome::Delayed(self.shared.appends.add(id)),
             (None, None) => {
                 let held = io.appended.filter(|_| options.acks == Acks::Leader).map(|info| {
                     let log_start_offset = self.log().log_start_offset();
@@ -231,9 +232,6 @@ impl PartitionHandle {
             let records = info.first_offset.distance_to(info.last_offset) + 1;
             self.context.metrics.records_in.add(records);
             self.traffic.records_in.add(records);
-            if acks == Acks::Leader {
-                self.note_unreplicated_ack(state, info.last_offset.next());
-            }
         }
         outcome
     }

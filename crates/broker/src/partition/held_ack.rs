@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use klamm_replica::Acks;
+use klamm_replica::{Acks, Event};
 use klamm_types::{LeaderEpoch, Offset};
 
+use super::PartitionHandle;
 use super::append::Appended;
-use super::{PartitionHandle, State};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -37,20 +37,13 @@ impl HeldAck {
         let partition = &self.partition;
         partition.lease_for(Acks::Leader).0 == Acks::Leader
             && partition.enter().is_ok_and(|mut state| {
-                let leads = partition.check_leads(self.epoch).is_ok() && !partition.is_leaving(&state);
+                let leads = partition.check_leads(self.epoch).is_ok()
+                    && !state.replica.is_transferring()
+                    && state.successor_epoch <= self.epoch;
                 if leads {
-                    partition.note_unreplicated_ack(&mut state, self.end);
+                    partition.run_event(&mut state, Event::AcknowledgedEarly(self.end));
                 }
                 leads
             })
-    }
-}
-
-impl PartitionHandle {
-    /// Makes a handover wait until the successor has the records before `end`.
-    pub(super) fn note_unreplicated_ack(&self, state: &mut State, end: Offset) {
-        // A truncation may have left the old value beyond the log.
-        state.unreplicated_end = state.unreplicated_end.min(self.log().log_end_offset()).max(end);
-        self.context.metrics.unreplicated_acks.add(1);
     }
 }

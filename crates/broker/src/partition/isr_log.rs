@@ -12,6 +12,12 @@ pub(super) fn log_proposal(
     proposal: &IsrProposal,
     now: Timestamp,
 ) {
+    if let Some(successor) = replica.registration().and_then(|known| known.transfer?.successor)
+        && !proposal.drained.is_empty()
+        && !proposal.drained.contains(&successor)
+    {
+        tracing::info!(%partition, %successor, "the chosen successor has not fetched the records with acks=1 in time");
+    }
     let brokers = replica.registration().into_iter().flat_map(|registration| &registration.replicas);
     let fetches = brokers.filter_map(|broker| Some((broker.0, replica.follower(*broker)?.fetched())));
     tracing::debug!(
@@ -94,6 +100,7 @@ mod tests {
             partition_epoch: PartitionEpoch(1),
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: None,
+            transfer: None,
         };
         let brokers =
             [(BrokerId(1), ACTIVE)].into_iter().chain(state.map(|state| (BrokerId(2), state))).collect();

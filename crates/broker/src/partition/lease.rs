@@ -28,7 +28,6 @@ struct Shared {
     /// See [`SessionLease::renewed_at`].
     renewed_at: AtomicI64,
     is_in_doubt: AtomicBool,
-    is_retired: AtomicBool,
     /// The last answers of the other brokers; `None` unless leaders may serve when their followers confirm
     /// them.
     confirmations: ArcSwapOption<BTreeMap<BrokerId, PeerEpochs>>,
@@ -67,7 +66,6 @@ impl SessionLease {
             waiting: Mutex::default(),
             renewed_at: AtomicI64::new(i64::MIN),
             is_in_doubt: AtomicBool::new(false),
-            is_retired: AtomicBool::new(false),
             confirmations: ArcSwapOption::empty(),
         }))
     }
@@ -170,15 +168,6 @@ impl SessionLease {
     /// have all acknowledged records.
     pub(super) fn is_in_doubt(&self) -> bool {
         self.0.is_in_doubt.load(Ordering::Relaxed)
-    }
-
-    /// Whether this broker shuts down. It then rejects `acks=1` on all replicated partitions.
-    pub(crate) fn is_retired(&self) -> bool {
-        self.0.is_retired.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn retire(&self) {
-        self.0.is_retired.store(true, Ordering::Relaxed);
     }
 
     pub fn set_in_doubt(&self, value: bool) {

@@ -148,7 +148,8 @@ impl PartitionHandle {
         let id = AppendId(state.last_id);
         let (acks, lease_until) = self.lease_for(Acks::All);
         let deadline = self.context.clock.after(timeout);
-        let append = AppendRequest { id, acks, leader_epoch: None, deadline, lease_until };
+        let leader_epoch = Some(state.replica.leader_epoch());
+        let append = AppendRequest { id, acks, leader_epoch, deadline, lease_until };
         let are_followers_matched = state.replica.are_followers_matched();
         let mirror = MirrorIo { request, state: mirror_state, are_followers_matched, records, failure: None };
         let mut io = StepIo { id: Some(id), mirror: Some(Box::new(mirror)), ..StepIo::default() };

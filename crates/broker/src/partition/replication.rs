@@ -2,8 +2,6 @@
 //! responses, and a follower's handling of fetch responses. `replication/` has the network code that calls
 //! these.
 
-use std::time::Duration;
-
 use klamm_log::{FetchIsolation, LogSlice, ReadError};
 use klamm_record::{BatchError, Batches};
 use klamm_replica::{
@@ -43,14 +41,6 @@ impl PartitionHandle {
             self.run_event(&mut state, Event::FollowerDisconnected(follower));
             self.leave(state);
         }
-    }
-
-    /// Whether this replica leads, and `follower` has fetched or reported a flush that recently.
-    pub(crate) fn has_fetch_within(&self, follower: BrokerId, time: Duration) -> bool {
-        let fetched = self.enter().ok().and_then(|state| state.replica.follower(follower)?.fetched());
-        fetched.is_some_and(|fetched| {
-            i128::from(self.now().millis_since(fetched.at)) < time.as_millis().cast_signed()
-        })
     }
 
     /// Returns new bounds for a fetch whose response was held, without recording the fetch again.

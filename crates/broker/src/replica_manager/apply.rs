@@ -112,8 +112,9 @@ impl ReplicaManager {
 
     fn step(&self, delta: &MetadataDelta, image: &MetadataImage, is_first: bool) {
         let changes = delta.local_changes(self.config.node_id);
-        let released = self.end_overtaken_holds(image, is_first);
-        self.delete_unless_held(&changes.deletes, delta, image);
+        for deleted in &changes.deletes {
+            self.delete(deleted, delta, image);
+        }
         let mut config_of = self.log_configs(image);
         let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &mut config_of);
         self.revive_logs(changes.leaders.iter().chain(&changes.followers), &mut config_of);
@@ -130,7 +131,6 @@ impl ReplicaManager {
         self.expect_earlier_producers(image, changes.leaders.iter().chain(&changes.followers));
         touched.extend(self.touched_by_brokers(delta, image));
         touched.extend(delta.changed_pointers());
-        touched.extend(released);
         for key in touched {
             self.update_replica(key, image);
         }
@@ -167,7 +167,7 @@ impl ReplicaManager {
 
     /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks
     /// it. After a reassignment the deletion waits for the remaining replicas.
-    pub(super) fn delete(&self, deleted: &DeletedReplica, delta: &MetadataDelta, image: &MetadataImage) {
+    fn delete(&self, deleted: &DeletedReplica, delta: &MetadataDelta, image: &MetadataImage) {
         let key = (deleted.topic, deleted.partition);
         let hosted = self.hosted.write().remove(&key);
         let is_halted = matches!(&hosted, Some(Hosted::Online(partition)) if partition.role().is_halted);
@@ -343,9 +343,7 @@ impl ReplicaManager {
         {
             self.store_watch.needed.notify_one();
         }
-        if !self.is_held(key) {
-            partition.on_image(config, registration(new), broker_states(key, new, image));
-        }
+        partition.on_image(config, registration(new), broker_states(key, new, image));
     }
 }
 
@@ -383,6 +381,7 @@ fn registration(from: &PartitionRegistration) -> Registration {
             LeaderRecovery::Recovering => Recovery::Recovering,
         },
         last_unclean_epoch: from.last_unclean_epoch,
+        transfer: from.transfer,
     }
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct UnreportedReplica {
     pub(crate) partition: PartitionId,
     /// The partition's leader epoch, as known here.
     pub(crate) leader_epoch: LeaderEpoch,
+    /// Whether it can serve no follower, and so cannot drain.
+    pub(crate) is_stuck: bool,
 }
 
 impl Hosted {
@@ -68,7 +70,12 @@ impl ReplicaManager {
             if let Hosted::Offline { is_reported } = replica {
                 *is_reported = true;
             }
-            taken.push(UnreportedReplica { topic, partition, leader_epoch: mine.leader_epoch });
+            taken.push(UnreportedReplica {
+                topic,
+                partition,
+                leader_epoch: mine.leader_epoch,
+                is_stuck: true,
+            });
         }
         taken
     }
@@ -83,10 +90,11 @@ impl ReplicaManager {
             let known = image.topics.partition(topic, partition)?;
             // Producers do not wait for replicas that are not in sync.
             let lacks_room = handle.lacks_room() && handle.take_lack_of_room();
-            (lacks_room && known.isr.contains(&me)).then_some(UnreportedReplica {
+            (lacks_room && known.isr.contains(&me)).then(|| UnreportedReplica {
                 topic,
                 partition,
                 leader_epoch: known.leader_epoch,
+                is_stuck: !handle.can_drain(),
             })
         });
         full.take(count).collect()

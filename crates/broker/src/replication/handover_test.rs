@@ -1,4 +1,4 @@
-//! A complete broker leads, and gives up its leadership. The test plays the controller and the successor.
+//! A complete broker leads, and is replaced without a transfer. The test plays the controller and the successor.
 
 use klamm_log::fs::MemoryFs;
 use klamm_metadata::{BrokerRegistration, MetadataRecord, PartitionChanged, PartitionRegistration};
@@ -94,7 +94,7 @@ async fn append(replica: &PartitionHandle) -> bool {
     batch.append(&NewRecord::new(Clock::start().wall(), None, Some(b"a"))).unwrap();
     let options = AppendOptions {
         acks: Acks::Leader,
-        timeout: SILENCE_MAX,
+        timeout: PATIENCE,
         leader_epoch: None,
         origin: AppendOrigin::Client,
         first_sequence: None,
@@ -114,36 +114,20 @@ async fn until<T>(condition: impl AsyncFn() -> Option<T>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_replica_serves_a_successor_that_has_not_learned_of_its_election() {
+async fn a_removed_replica_serves_its_successor_until_that_has_all_records() {
     let leader = Leader::new().await;
     let began = leader.reassign();
-    while began.elapsed() < 2 * SILENCE_MAX {
-        assert!(leader.fetch(Offset(0)));
-        sleep(CHECK_INTERVAL).await;
-    }
-    assert!(!append(&leader.replica).await);
+    until(async || (!append(&leader.replica).await).then_some(())).await;
+    assert!(leader.fetch(Offset(0)));
     assert!(leader.fetch(leader.replica.log().log_end_offset()));
     leader.until_removed().await;
     assert!(began.elapsed() < TIMEOUT);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_successor_that_neither_calls_nor_fetches_is_not_awaited() {
+async fn a_successor_that_does_not_fetch_is_awaited_only_for_a_while() {
     let leader = Leader::new().await;
     let began = leader.reassign();
     leader.until_removed().await;
-    assert!((SILENCE_MAX..TIMEOUT).contains(&began.elapsed()));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_shuts_down_stores_no_record_that_a_producer_would_repeat() {
-    let leader = Leader::new().await;
-    let end = leader.replica.log().log_end_offset();
-    assert!(leader.replica.awaits_followers());
-    // Whether the controller releases the broker does not matter here.
-    let _ = leader.broker.release_leaderships(Deadline::after(SILENCE_MAX)).await;
-    assert!(!append(&leader.replica).await);
-    assert_eq!(leader.replica.log().log_end_offset(), end);
-    assert!(leader.fetch(end));
-    assert!(!leader.replica.awaits_followers());
+    assert!(began.elapsed() >= TIMEOUT);
 }

@@ -81,11 +81,6 @@ pub trait HostedPartitions: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Whether this broker has acknowledged records before they were replicated.
-    fn needs_hand_over(&self) -> bool {
-        false
-    }
-
     /// Whether this broker sends consumers to its followers (`replica.selector.class`).
     fn redirects_consumers(&self) -> bool;
 
@@ -146,10 +141,6 @@ impl HostedPartitions for ReplicaManager {
 
     fn fetch_bytes_max(&self) -> Option<usize> {
         Some(PeerMemory::of(self.config.replication_buffer_bytes?, &self.image()).fetch_bytes())
-    }
-
-    fn needs_hand_over(&self) -> bool {
-        Self::needs_hand_over(self)
     }
 
     fn redirects_consumers(&self) -> bool {
@@ -280,8 +271,7 @@ impl Replication for ReplicaService {
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
-        let needs_hand_over = self.shared.context.hosted.needs_hand_over();
-        Ok(Response::new(pb::PingResponse { needs_hand_over, ..*self.shared.ping_response.borrow() }))
+        Ok(Response::new(pb::PingResponse { needs_hand_over: true, ..*self.shared.ping_response.borrow() }))
     }
 
     async fn hand_over(
@@ -290,15 +280,15 @@ impl Replication for ReplicaService {
     ) -> Result<Response<pb::HandOverResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         let successor = self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
-        let elected = request.partitions.iter().map(|one| {
+        let elected = request.partitions.iter().filter_map(|one| {
             let epoch = LeaderEpoch(one.leader_epoch);
             let topic = one.topic_id.as_ref().try_into().ok().map(TopicId);
             let partition =
                 topic.and_then(|topic| self.shared.context.hosted.hosted(topic, PartitionId(one.partition)));
-            (partition.inspect(|partition| partition.note_hand_over_request(epoch)), epoch)
+            Some((partition?, epoch))
         });
-        let drained = until_drained(successor, elected.collect()).await;
-        Ok(Response::new(pb::HandOverResponse { drained: drained.into_iter().collect() }))
+        until_drained(successor, elected.collect()).await;
+        Ok(Response::new(pb::HandOverResponse { drained: (0..).take(request.partitions.len()).collect() }))
     }
 
     async fn cleaned_offsets(

@@ -100,6 +100,31 @@ async fn a_handover_waits_for_records_with_acks_1_and_takes_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_holds_an_append_with_acks_1_until_the_next_leader_is_known() {
+    let mut cluster = Cluster::of(&[]).await;
+    cluster.lag_max_ms = 600_000;
+    for id in [1, 2] {
+        cluster.disks.insert(id, klamm_log::fs::MemoryFs::new());
+        cluster.start(id).await;
+    }
+    cluster.create_topic(&[1, 2], &[]).await;
+    cluster.network.cut(1);
+    cluster.append(1, Acks::Leader, &["a"]).await.unwrap();
+    let transfer = klamm_types::LeaderTransfer { successor: Some(BrokerId(2)), leaves_isr: true };
+    cluster.change(|partition| partition.transfer = Some(transfer)).await;
+    let leader = cluster.partition(1);
+    let held = leader.append(batch(&["b"]), &options(Acks::Leader));
+    assert!(held.known().is_none());
+    assert_eq!(leader.log().log_end_offset(), Offset(1));
+    cluster.elect(2, &[2]).await;
+    let error = held.done().await.unwrap_err();
+    assert!(
+        matches!(error, AppendFailure::Replica(AppendError::NotLeader { leader: Some(BrokerId(2)), .. })),
+        "{error}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn acks_1_waits_for_the_followers_only_while_the_leader_is_in_doubt() {
     let mut cluster = Cluster::of(&[]).await;
     // The follower must stay in sync, so that it holds back the high watermark.

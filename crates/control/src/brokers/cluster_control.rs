@@ -19,6 +19,7 @@ use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, Offset, Timestamp};
 
 use crate::decision::draft::Draft;
 use crate::decision::result::last_entry_offset;
+use crate::partitions::partition_change::Replacement;
 use crate::partitions::replication_control::Loss;
 use crate::partitions::settings::write_caching_feature;
 use crate::{ControlConfig, ControlResult, HasErrorCode, Liveness, ReplicationControl};
@@ -322,10 +323,13 @@ impl<'a> ClusterControl<'a> {
             let change = BrokerChanged { shutting_down: Some(true), ..BrokerChanged::of(registration) };
             draft.push(MetadataRecord::BrokerChanged(change));
         }
-        self.move_leaderships(draft, liveness, registration.id);
+        if self.move_leaderships(draft, liveness, registration.id) {
+            liveness.require_for_shutdown(registration.id, None);
+            return false;
+        }
         let last_offset = last_entry_offset(self.next_offset, draft.records.len());
         if !draft.records.is_empty() || liveness.shutdown_offset(registration.id).is_none() {
-            liveness.require_for_shutdown(registration.id, last_offset);
+            liveness.require_for_shutdown(registration.id, Some(last_offset));
             return false;
         }
         let required = liveness.shutdown_offset(registration.id).unwrap_or(last_offset);
@@ -339,15 +343,18 @@ impl<'a> ClusterControl<'a> {
     }
 
     /// Removes a broker that is shutting down from every ISR that does not need it. That moves every
-    /// leadership that another replica can take over.
-    fn move_leaderships(&self, draft: &mut Draft, liveness: &Liveness, broker: BrokerId) {
+    /// leadership that another replica can take over. Returns whether the broker has yet to drain some of them.
+    fn move_leaderships(&self, draft: &mut Draft, liveness: &Liveness, broker: BrokerId) -> bool {
         let newcomers = liveness.newcomers(self.now);
         let image = draft.image().clone();
         let control = ReplicationControl::new(&image, self.config);
         for located in control.partitions().filter(|located| located.registration.isr.contains(&broker)) {
-            let record = control.after(draft).handed_over(located, broker, &newcomers);
+            let record =
+                control.after(draft).handed_over(located, broker, Replacement::BeforeStop, &newcomers);
             record.into_iter().for_each(|record| draft.push(record));
         }
+        let mut partitions = draft.image().topics.partitions();
+        partitions.any(|(_, _, partition)| partition.leader == Some(broker) && partition.transfer.is_some())
     }
 
     /// Fences `broker`, which is dead, silent or requested it. It leaves every ISR, new leaders are elected,

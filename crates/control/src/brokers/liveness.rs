@@ -441,9 +441,9 @@ impl Liveness {
     }
 
     /// Raises the offset that other brokers must have applied before `broker` may exit.
-    pub(crate) fn require_for_shutdown(&mut self, broker: BrokerId, offset: Offset) {
+    pub(crate) fn require_for_shutdown(&mut self, broker: BrokerId, offset: Option<Offset>) {
         if let Some(session) = self.sessions.get_mut(&broker) {
-            session.shutdown_offset = Some(session.shutdown_offset.map_or(offset, |known| known.max(offset)));
+            session.shutdown_offset = offset;
         }
     }
 }

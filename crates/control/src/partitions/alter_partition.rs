@@ -33,6 +33,9 @@ pub struct IsrProposal {
     pub isr: Vec<IsrMember>,
     /// `Recovered` confirms the log of an uncleanly elected leader.
     pub recovery: LeaderRecovery,
+    /// If not empty, the leader asks for the election of its transfer, and `isr` is ignored. These replicas have all
+    /// records that were acknowledged with `acks=1`.
+    pub drained: Vec<BrokerId>,
 }
 
 /// One member of a proposed ISR.
@@ -49,7 +52,7 @@ pub struct IsrMember {
 pub enum IsrResponse {
     /// The partition is now as proposed.
     Accepted(PartitionState),
-    /// The proposal completed a reassignment, and that moved the leader (`NEW_LEADER_ELECTED`, with a state).
+    /// The proposal completed a transfer or a reassignment, which moved the leader (`NEW_LEADER_ELECTED`, with a state).
     NewLeaderElected(PartitionState),
     /// Nothing changed.
     Rejected(IsrError),
@@ -188,11 +191,18 @@ impl ReplicationControl<'_> {
         let may_lead = |broker| image.cluster.is_active(broker);
         let may_stay = |broker| is_unfenced(&image, broker);
         let eligibility = LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay };
-        let mut builder = control.builder(Located { topic, partition, registration, min_isr }, &eligibility);
-        builder.target.isr = proposal.isr.iter().map(|member| member.broker).collect();
-        builder.target.recovery = proposal.recovery;
+        let located = Located { topic, partition, registration, min_isr };
+        let mut builder = control.builder(located, &eligibility);
         builder.always = true;
-        builder.build().into_iter().for_each(|record| draft.push(record));
+        let record = if proposal.drained.is_empty() {
+            builder.target.isr = proposal.isr.iter().map(|member| member.broker).collect();
+            builder.target.recovery = proposal.recovery;
+            builder.build()
+        } else {
+            builder.target.transfer = None;
+            control.elect_drained(located, &proposal.drained).or_else(|| builder.build())
+        };
+        record.into_iter().for_each(|record| draft.push(record));
         let new = draft.image().topics.partition(topic.id, partition).unwrap_or(registration);
         let min_insync_replicas = new.effective_min_isr(min_isr);
         let state = PartitionState { registration: Arc::clone(new), min_insync_replicas };
@@ -228,7 +238,9 @@ impl ReplicationControl<'_> {
                 current: current.partition_epoch,
             });
         }
-        self.validate_members(sender, proposal, current)?;
+        if proposal.drained.is_empty() {
+            self.validate_members(sender, proposal, current)?;
+        }
         Ok((topic, current))
     }
 

@@ -22,6 +22,8 @@ pub struct LeaderBalancer {
     active_since: BTreeMap<(BrokerId, BrokerEpoch), Timestamp>,
     /// The partitions whose preferred leader was seen outside the ISR, and since when it is back.
     back_since: BTreeMap<(TopicId, PartitionId), Option<Timestamp>>,
+    /// The transfers that it has begun, with their successors.
+    transfers: Vec<(TopicId, PartitionId, BrokerId)>,
     last_run: Option<Timestamp>,
 }
 
@@ -38,6 +40,7 @@ impl LeaderBalancer {
         config: &ControlConfig,
         now: Timestamp,
     ) -> ControlResult<usize> {
+        self.observe_transfers(*control);
         let astray = self.observe(*control, now);
         let elapsed = self.last_run.map_or(0, |last| now.millis_since(last).clamp(0, 1_000));
         let moves = u64::from(config.rebalance_moves_per_second) * elapsed.unsigned_abs() / 1_000;
@@ -59,8 +62,26 @@ impl LeaderBalancer {
             settled.remove(preferred);
         }
         let records = decide(*control, returning, shares, &settled, usize::try_from(moves).unwrap_or(0));
+        self.transfers.extend(records.iter().filter_map(|record| match record {
+            MetadataRecord::PartitionChanged(change) => {
+                Some((change.topic, change.partition, change.transfer?.successor?))
+            }
+            _ => None,
+        }));
         let count = records.len();
         ControlResult::stepwise(records, count)
+    }
+
+    /// A successor that was too slow must settle again, since each attempt makes producers wait.
+    fn observe_transfers(&mut self, control: ReplicationControl<'_>) {
+        self.transfers.retain(|&(topic, partition, successor)| {
+            let Some(known) = control.image.topics.partition(topic, partition) else { return false };
+            if known.target_leader() != Some(successor) {
+                self.active_since.retain(|(broker, _), _| *broker != successor);
+                return false;
+            }
+            known.transfer.is_some()
+        });
     }
 
     /// Returns the partitions that their preferred leader does not lead, each with that broker.
@@ -103,6 +124,9 @@ fn decide(
         if records.len() == moves_max {
             break;
         }
+        if located.registration.transfer.is_some() {
+            continue;
+        }
         let leader = located.registration.leader;
         let is_full = shares.as_ref().is_some_and(|shares| !shares.has_room(preferred));
         // A broker that leads its share gets no more, unless the partition has no leader or its order is fixed.
@@ -122,5 +146,6 @@ fn decide(
 }
 
 fn moves_leader(record: &MetadataRecord) -> bool {
-    matches!(record, MetadataRecord::PartitionChanged(PartitionChanged { leader: Some(Some(_)), .. }))
+    let moves = |change: &PartitionChanged| change.leader.flatten().is_some() || change.transfer.is_some();
+    matches!(record, MetadataRecord::PartitionChanged(change) if moves(change))
 }

@@ -55,7 +55,8 @@ impl HasErrorCode for ElectionError {
 pub type ElectionOutcomes = Vec<(TopicPartition, Result<(), ElectionError>)>;
 
 impl ReplicationControl<'_> {
-    /// Elects leaders on an administrator's request. A lost partition gets the longest log in `reports`.
+    /// Elects leaders on an administrator's request. A lost partition gets the longest log in `reports`. For a
+    /// partition with a leader, success may only mean that a transfer has begun.
     pub fn elect_leaders(
         &self,
         kind: ElectionKind,
@@ -99,6 +100,11 @@ impl ReplicationControl<'_> {
                 if let Some(leader) = leader.filter(|_| leader == located.registration.preferred_leader()) {
                     return Err(ElectionError::NotNeeded { leader });
                 }
+                if leader.is_some()
+                    && located.registration.target_leader() == located.registration.preferred_leader()
+                {
+                    return Ok(());
+                }
                 (Election::Preferred, ElectionError::PreferredNotAvailable)
             }
             ElectionKind::Unclean => {
@@ -114,7 +120,7 @@ impl ReplicationControl<'_> {
         };
         let record = record.ok_or(not_available)?;
         let MetadataRecord::PartitionChanged(change) = &record else { return Err(not_available) };
-        let new_leader = change.merge_into(located.registration).leader;
+        let new_leader = change.merge_into(located.registration).target_leader();
         let elected = match kind {
             ElectionKind::Preferred => new_leader == located.registration.preferred_leader(),
             ElectionKind::Unclean => new_leader.is_some(),

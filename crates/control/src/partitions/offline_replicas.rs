@@ -10,6 +10,7 @@ use klamm_metadata::{MetadataRecord, ReplicasOffline};
 use klamm_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId};
 
 use crate::decision::draft::Draft;
+use crate::partitions::partition_change::Replacement;
 use crate::partitions::replication_control::{Located, Loss};
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
@@ -36,6 +37,8 @@ pub struct OfflineReplica {
     /// may have been removed and added again since. The broker reports it again once it knows the current
     /// epoch.
     pub leader_epoch: LeaderEpoch,
+    /// Whether its writes hang, so that as a leader it cannot drain.
+    pub is_stuck: bool,
 }
 
 /// Why a whole report is rejected.
@@ -90,8 +93,9 @@ impl ReplicationControl<'_> {
         let is_marked = |replica: &&OfflineReplica| marked.contains(&(replica.topic, replica.partition));
         for replica in full.iter().filter(|replica| !is_marked(replica)).collect::<BTreeSet<_>>() {
             let located = self.locate_replica(broker, replica);
-            let record =
-                located.and_then(|located| self.after(&draft).without_room(located, broker, newcomers));
+            let replacement = if replica.is_stuck { Replacement::Immediate } else { Replacement::AfterDrain };
+            let record = located
+                .and_then(|located| self.after(&draft).without_room(located, broker, replacement, newcomers));
             record.into_iter().for_each(|record| draft.push(record));
         }
         let marked: Vec<_> = marked.into_iter().collect();
@@ -107,10 +111,11 @@ impl ReplicationControl<'_> {
         self,
         located: Located<'_>,
         broker: BrokerId,
+        replacement: Replacement,
         newcomers: &[BrokerId],
     ) -> Option<MetadataRecord> {
         match located.registration.leader? {
-            leader if leader == broker => self.handed_over(located, broker, newcomers),
+            leader if leader == broker => self.handed_over(located, broker, replacement, newcomers),
             // Otherwise producers with `acks=all` would wait for its disk. If fewer than the minimum would
             // remain, keep it: no producer could write, the high watermark would not move, and the replica,
             // which has everything below it, would rejoin at once.
@@ -126,7 +131,7 @@ impl ReplicationControl<'_> {
 
     /// The reported partition, if `broker` has a replica of it that is not marked as offline.
     fn locate_replica(&self, broker: BrokerId, replica: &OfflineReplica) -> Option<Located<'_>> {
-        let OfflineReplica { topic, partition, leader_epoch } = *replica;
+        let OfflineReplica { topic, partition, leader_epoch, .. } = *replica;
         let located = self.locate_id(topic, partition)?;
         let is_meant = located.registration.replicas.contains(&broker)
             && located.registration.leader_epoch == leader_epoch

@@ -3,7 +3,7 @@
 use klamm_metadata::{
     LeaderRecovery, MetadataRecord, MinIsr, PartitionChanged, PartitionRegistration, TopicsImage,
 };
-use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicId, mutant};
+use klamm_types::{BrokerId, LeaderEpoch, LeaderTransfer, PartitionId, TopicId, mutant};
 
 use crate::partitions::invariants::check_partition;
 
@@ -23,6 +23,17 @@ pub(crate) enum Election {
     Unclean,
     /// Elects this replica, which has all committed records according to a comparison of the logs.
     Compared(BrokerId),
+}
+
+/// What happens if a decision wants to replace the leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Replacement {
+    /// The leader has failed or has drained, or the upgrade is not finalized.
+    Immediate,
+    /// The leader stays, and gets a [`LeaderTransfer`] if there is a successor.
+    AfterDrain,
+    /// The leader stops. So it drains even without a successor, to show which replicas may be elected while it is down.
+    BeforeStop,
 }
 
 /// Computes one change of one partition: completes a reassignment if possible, elects a leader, updates the
@@ -46,8 +57,9 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     /// `min.insync.replicas` as configured.
     pub(crate) min_isr: MinIsr,
     pub(crate) election: Election,
-    /// A broker that may have lost acknowledged records.
-    pub(crate) lossy: Option<BrokerId>,
+    pub(crate) replacement: Replacement,
+    /// Brokers that may lack acknowledged records.
+    pub(crate) lossy: Vec<BrokerId>,
     /// A broker that has restarted after a crash. If it stays eligible, it is unverified.
     pub(crate) crashed: Option<BrokerId>,
     /// A proposal was accepted: write the record and increase the partition epoch even if nothing else
@@ -74,8 +86,21 @@ pub(crate) struct PartitionChangeBuilder<'a> {
 impl PartitionChangeBuilder<'_> {
     /// The record; `None` if nothing changes.
     pub(crate) fn build(mut self) -> Option<MetadataRecord> {
+        let draining = self.old.leader.filter(|_| self.replacement != Replacement::Immediate);
+        let before = draining.map(|leader| (leader, self.target.clone()));
         self.maybe_complete_reassignment();
-        let unclean = self.elect();
+        let mut unclean = self.elect();
+        if self.target.leader != self.old.leader {
+            self.target.transfer = None;
+            if let Some((leader, before)) = before {
+                self.defer_election(leader, before);
+                unclean = false;
+            }
+        }
+        let has_left = |broker| self.old.isr.contains(&broker) && !self.target.isr.contains(&broker);
+        if self.target.transfer.and_then(|transfer| transfer.successor).is_some_and(has_left) {
+            self.target.transfer = None;
+        }
         if !unclean {
             self.keep_eligible_replicas();
         }
@@ -86,6 +111,25 @@ impl PartitionChangeBuilder<'_> {
         check_partition(&self.target, self.min_isr);
         let change = PartitionChanged::between(self.topic, self.partition, self.old, &self.target);
         Some(MetadataRecord::PartitionChanged(change))
+    }
+
+    /// Returns to the state `before` the election, and makes its result the transfer. A transfer that the leader needs
+    /// keeps its successor for as long as that can lead.
+    fn defer_election(&mut self, leader: BrokerId, mut before: PartitionRegistration) {
+        let wanted =
+            LeaderTransfer { successor: self.target.leader, leaves_isr: !self.target.isr.contains(&leader) };
+        if !before.isr.contains(&leader) {
+            before.isr.clone_from(&self.old.isr);
+        }
+        self.target = before;
+        let is_kept = |known: &LeaderTransfer| {
+            known.leaves_isr
+                && (!wanted.leaves_isr || known.successor.is_some_and(|broker| self.is_electable(broker)))
+        };
+        let has_rivals = self.old.isr.len() + self.old.elr.len() > 1;
+        let is_needed =
+            wanted.successor.is_some() || self.replacement == Replacement::BeforeStop && has_rivals;
+        self.target.transfer = self.target.transfer.filter(is_kept).or(is_needed.then_some(wanted));
     }
 
     /// A reassignment is complete when all added replicas are in sync and the ISR without the removed ones is
@@ -143,7 +187,8 @@ impl PartitionChangeBuilder<'_> {
         }
         let electable = self.target.replicas.iter().copied().filter(|broker| self.is_electable(*broker));
         self.target.leader = electable.min_by_key(|broker| {
-            (lacks_store(broker), self.newcomers.contains(broker), self.burden(*broker))
+            let is_other = self.old.target_leader() != Some(*broker);
+            (lacks_store(broker), is_other, self.newcomers.contains(broker), self.burden(*broker))
         });
         if self.target.leader.is_none() && self.target.isr.is_empty() {
             self.elect_eligible_replica();
@@ -190,7 +235,7 @@ impl PartitionChangeBuilder<'_> {
     /// replica order.
     fn eligible_replicas(&self) -> Vec<BrokerId> {
         let complete = |broker: &BrokerId| self.old.isr.contains(broker) || self.old.elr.contains(broker);
-        let kept = |broker: &BrokerId| complete(broker) && Some(*broker) != self.lossy;
+        let kept = |broker: &BrokerId| complete(broker) && !self.lossy.contains(broker);
         self.target.replicas.iter().copied().filter(kept).collect()
     }
 

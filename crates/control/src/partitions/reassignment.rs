@@ -15,7 +15,7 @@ use klamm_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::decision::draft::Draft;
 use crate::goals::{is_reached_factor, withdraw};
-use crate::partitions::partition_change::Election;
+use crate::partitions::partition_change::{Election, Replacement};
 use crate::partitions::replication_control::{LeaderEligibility, Located, is_unfenced};
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
@@ -126,6 +126,18 @@ impl ReplicationControl<'_> {
         let planned_move = planner_flags.planned_move.filter(|_| target.is_reassigning());
         builder.target =
             PartitionRegistration { planner_flags: PlannerFlags { planned_move, ..planner_flags }, ..target };
+        let (old, target) = (located.registration, &mut builder.target);
+        if (&target.replicas, &target.removing) != (&old.replicas, &old.removing) {
+            target.transfer = None;
+        }
+        // A replica that was being added may lead already. It is removed when it has drained.
+        if let Some(leader) = old.leader.filter(|leader| !target.replicas.contains(leader))
+            && builder.replacement != Replacement::Immediate
+        {
+            for set in [&mut target.replicas, &mut target.isr, &mut target.removing] {
+                set.push(leader);
+            }
+        }
         builder.build()
     }
 

@@ -7,13 +7,13 @@ use klamm_types::{BrokerId, PartitionId, TopicId};
 
 use crate::ControlConfig;
 use crate::decision::draft::Draft;
-use crate::partitions::partition_change::{Election, PartitionChangeBuilder};
+use crate::partitions::partition_change::{Election, PartitionChangeBuilder, Replacement};
 use crate::partitions::settings::{min_insync_replicas, unclean_election_enabled, write_caching};
 
 /// Decisions about topics and partitions, on one image.
 ///
 /// Its methods are in one file per operation: creation and deletion in `topics`, ISR changes in
-/// `alter_partition`, elections in `election`, reassignment in `reassignment`.
+/// `alter_partition`, elections in `election` and `transfer`, reassignment in `reassignment`.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicationControl<'a> {
     pub(crate) image: &'a MetadataImage,
@@ -107,7 +107,11 @@ impl<'a> ReplicationControl<'a> {
             target: registration.as_ref().clone(),
             min_isr,
             election: if unclean { Election::Unclean } else { Election::Clean },
-            lossy: None,
+            replacement: match self.image.features.is_finalized_for_0_7() {
+                true => Replacement::AfterDrain,
+                false => Replacement::Immediate,
+            },
+            lossy: Vec::new(),
             crashed: None,
             always: false,
             forget_elr: false,
@@ -170,18 +174,22 @@ impl<'a> ReplicationControl<'a> {
             Loss::Anything => true,
         };
         let can_compare = old.replicas.len() > 1;
-        builder.lossy = is_lossy.then_some(broker);
+        if old.leader == Some(broker) {
+            builder.replacement = Replacement::Immediate;
+        }
+        builder.lossy.extend(is_lossy.then_some(broker));
         builder.crashed = (loss == Loss::Tail && can_compare).then_some(broker);
         builder.newcomers = newcomers;
         builder.build()
     }
 
     /// Removes `broker` from one ISR although it could still lead, and elects a new leader, `newcomers` last.
-    /// `None` if no other replica can lead.
+    /// It stays if no other replica can lead.
     pub(crate) fn handed_over(
         self,
         located: Located<'_>,
         broker: BrokerId,
+        replacement: Replacement,
         newcomers: &[BrokerId],
     ) -> Option<MetadataRecord> {
         let may_lead = |other| other != broker && self.image.cluster.is_active(other);
@@ -189,6 +197,9 @@ impl<'a> ReplicationControl<'a> {
         let mut builder =
             self.builder(located, &LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay });
         builder.election = Election::Clean;
+        if builder.replacement != Replacement::Immediate {
+            builder.replacement = replacement;
+        }
         builder.newcomers = newcomers;
         builder.target.isr.retain(|member| *member != broker);
         builder.build().filter(|record| match record {

@@ -207,6 +207,7 @@ impl<'a> Merge<'a> {
             partition_epoch: PartitionEpoch(jump(both().map(|known| known.partition_epoch.0).max())),
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: Some(leader_epoch),
+            transfer: None,
             ..assignment
         }
     }

@@ -48,6 +48,7 @@ impl Revival<'_> {
                 .partition_epoch
                 .next()
                 .expect("epochs-only-grow: partition epochs are used up"),
+            transfer: None,
             ..old.clone()
         };
         match (self.if_leaderless, self.awaited_broker(image, old, &complete)) {

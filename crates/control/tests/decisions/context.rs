@@ -114,6 +114,13 @@ impl Cluster {
         Self { image, config, liveness, now, chance, log, incarnations: 0, complete, vouched: false }
     }
 
+    /// From now on, a planned change of leader waits for a drain.
+    pub fn finalize(&mut self) {
+        let level =
+            MetadataRecord::FeatureLevelSet { name: KLAMM_VERSION.to_owned(), level: RELEASE_0_7_LEVEL };
+        self.commit(ControlResult::atomic(vec![level], ()));
+    }
+
     pub fn next_offset(&self) -> Offset {
         self.image.provenance.last_offset.next()
     }
@@ -319,6 +326,7 @@ impl Cluster {
             topic: self.image.topics.topic_by_name(&name(topic)).expect("the topic exists").id,
             partition: PartitionId(*partition),
             leader_epoch: self.partition(topic, *partition).leader_epoch,
+            is_stuck: false,
         };
         let replicas = partitions.iter().map(replica).collect();
         OfflineReport { broker: b(id), epoch: self.epoch(id), replicas, full: Vec::new() }
@@ -368,6 +376,7 @@ impl Cluster {
             partition_epoch: partition.partition_epoch,
             isr: isr.iter().map(|id| IsrMember { broker: b(*id), epoch: epoch(*id) }).collect(),
             recovery: LeaderRecovery::Recovered,
+            drained: Vec::new(),
         };
         AlterPartitionRequest { broker, broker_epoch: self.epoch(broker.0), proposals: vec![proposal] }
     }

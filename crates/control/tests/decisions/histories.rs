@@ -33,6 +33,7 @@ enum Step {
     Recover { topic: usize, partition: i32, ends: [i64; 5] },
     Unregister { id: i32 },
     Balance,
+    Finalize,
     ProducerIds { id: i32 },
 }
 
@@ -52,6 +53,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(id, topic, partitions, stale)| Step::Lose { id, topic, partitions, stale }),
         2 => (1..5_000i64).prop_map(|millis| Step::Pass { millis }),
         1 => Just(Step::Failover),
+        1 => Just(Step::Finalize),
         3 => (topic(), 1..3i32, 1..5i32, 0..4u16)
             .prop_map(|(topic, partitions, factor, min_isr)| Step::Create { topic, partitions, factor, min_isr }),
         1 => topic().prop_map(|topic| Step::Delete { topic }),
@@ -94,6 +96,7 @@ impl History {
             Step::Kill { id } => self.cluster.die(id),
             Step::Lose { id, topic, partitions, stale } => self.lose(id, topic, partitions, stale),
             Step::Pass { millis } => self.pass(millis),
+            Step::Finalize => self.cluster.finalize(),
             Step::Failover => {
                 let Cluster { image, config, now, .. } = &self.cluster;
                 self.cluster.liveness = Liveness::take_over(image, config, *now);
@@ -194,6 +197,7 @@ impl History {
             topic: topic.id,
             partition,
             leader_epoch: LeaderEpoch(registration.leader_epoch.0 - i32::from(stale)),
+            is_stuck: false,
         });
         let report =
             OfflineReport { broker: b(id), epoch: known, replicas: replicas.collect(), full: Vec::new() };
@@ -263,7 +267,11 @@ impl History {
             partition_epoch: current.partition_epoch,
             isr: isr.collect(),
             recovery: LeaderRecovery::Recovered,
+            drained: Vec::new(),
         };
+        if current.transfer.is_some() && stale > 6 {
+            proposal.drained = proposal.isr.iter().map(|member| member.broker).collect();
+        }
         match stale {
             0 => proposal.leader_epoch = LeaderEpoch(current.leader_epoch.0 - 1),
             1 => proposal.partition_epoch = PartitionEpoch(current.partition_epoch.0 - 1),

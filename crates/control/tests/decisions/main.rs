@@ -23,4 +23,5 @@ mod retention;
 mod spread;
 mod tiers;
 mod topics;
+mod transfers;
 mod trash;

@@ -180,6 +180,7 @@ fn ten_thousand_replicas_at_once_leave_by_entries_of_bounded_size() {
             topic: topic.id,
             partition,
             leader_epoch: registration.leader_epoch,
+            is_stuck: false,
         }));
     }
     let result = cluster.replication().replicas_offline(&report, &[]).expect("it is registered");

@@ -448,6 +448,7 @@ fn offline_report_from_pb(
             topic: TopicId(identity("topic_id", &replica.topic_id)?),
             partition: PartitionId(replica.partition_id),
             leader_epoch: LeaderEpoch(replica.leader_epoch),
+            is_stuck: replica.is_stuck,
         })
     };
     let replicas = message.replicas.into_iter().map(replica).collect::<Result<_, _>>()?;

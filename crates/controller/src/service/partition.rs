@@ -135,7 +135,7 @@ fn tier_proposal_from_pb(message: &pb::TierProposal) -> Result<TierProposal, Sta
 }
 
 fn proposal_from_pb(message: pb::IsrProposal) -> Result<IsrProposal, Status> {
-    if message.isr.len() > MEMBERS_MAX {
+    if message.isr.len().max(message.drained.len()) > MEMBERS_MAX {
         return Err(Status::invalid_argument("too many members of an isr"));
     }
     let recovery =
@@ -151,6 +151,7 @@ fn proposal_from_pb(message: pb::IsrProposal) -> Result<IsrProposal, Status> {
         partition_epoch: PartitionEpoch(message.partition_epoch),
         isr: message.isr.into_iter().map(member).collect(),
         recovery,
+        drained: message.drained.into_iter().map(BrokerId).collect(),
     })
 }
 
@@ -159,7 +160,7 @@ fn answer_to_pb(answer: IsrResponse) -> (Option<pb::RequestError>, Option<pb::Pa
         IsrResponse::Accepted(state) => (None, Some(state_to_pb(&state))),
         IsrResponse::NewLeaderElected(state) => {
             let elected = ErrorCode::NewLeaderElected.into();
-            let message = "the change completed a reassignment that moved the leader".to_owned();
+            let message = "the change moved the leader".to_owned();
             (Some(pb::RequestError { code: elected, message }), Some(state_to_pb(&state)))
         }
         IsrResponse::Rejected(error) => {

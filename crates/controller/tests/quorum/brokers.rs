@@ -347,6 +347,7 @@ fn leaders_propose_isrs_and_producer_ids_are_given_once() {
         partition_epoch: 0,
         isr: vec![member(11, broker.epoch)],
         recovery: records::LeaderRecovery::Recovered.into(),
+        drained: Vec::new(),
     };
     let request = pb::AlterPartitionRequest {
         caller: Some(caller(11)),
@@ -396,6 +397,7 @@ fn what_a_broker_cannot_serve_is_led_elsewhere_and_known_to_all() {
         topic_id: topic_id.clone(),
         partition_id,
         leader_epoch: 0,
+        is_stuck: false,
     };
     let replicas = vec![
         replica(&topic.topic_id, 0),

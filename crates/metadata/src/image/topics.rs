@@ -38,7 +38,7 @@ impl TopicImage {
 pub struct BrokerLoad {
     /// The number of partitions of which the broker has a replica.
     pub replicas: u32,
-    /// The number of partitions that the broker leads.
+    /// The number of partitions that the broker leads. One that is being transferred counts for its successor.
     pub leaders: u32,
     /// The number of partitions whose preferred leader is the broker.
     pub preferred: u32,
@@ -224,7 +224,7 @@ impl TopicsImage {
                 |r: Option<&PartitionRegistration>| r.and_then(PartitionRegistration::preferred_leader);
             self.step_loads(preferred(old), preferred(new), |load| &mut load.preferred);
         }
-        let leader = |r: Option<&PartitionRegistration>| r.and_then(|r| r.leader);
+        let leader = |r: Option<&PartitionRegistration>| r.and_then(PartitionRegistration::target_leader);
         if leader(old) != leader(new) {
             self.step_loads(leader(old), leader(new), |load| &mut load.leaders);
         }

@@ -199,6 +199,9 @@ pub struct OfflineReplica {
     /// have been removed and added again since. The broker reports it again once it knows the present epoch.
     #[prost(int32, tag = "3")]
     pub leader_epoch: i32,
+    /// Its writes hang, so as a leader it cannot drain.
+    #[prost(bool, tag = "4")]
+    pub is_stuck: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportOfflineReplicasResponse {
@@ -439,6 +442,10 @@ pub struct IsrProposal {
     pub isr: ::prost::alloc::vec::Vec<IsrMember>,
     #[prost(enumeration = "super::super::metadata::v1::LeaderRecovery", tag = "6")]
     pub recovery: i32,
+    /// If not empty, the leader asks for the election of its transfer, and `isr` is ignored. These replicas, the leader
+    /// among them, have all records that were acknowledged with `acks=1`.
+    #[prost(int32, repeated, tag = "7")]
+    pub drained: ::prost::alloc::vec::Vec<i32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IsrMember {

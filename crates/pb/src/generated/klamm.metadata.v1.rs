@@ -191,6 +191,19 @@ pub struct PartitionCreated {
     /// From version 3.
     #[prost(message, optional, tag = "15")]
     pub marks: ::core::option::Option<PlannerMarks>,
+    /// From version 4, which needs klamm.version 1.
+    #[prost(message, optional, tag = "16")]
+    pub transfer: ::core::option::Option<LeaderTransfer>,
+}
+/// A planned change of leader, which waits until the leader has drained.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaderTransfer {
+    /// Absent if the leader stops although no other replica can lead.
+    #[prost(int32, optional, tag = "1")]
+    pub successor: ::core::option::Option<i32>,
+    /// The leader must leave the ISR, so another successor will do as well.
+    #[prost(bool, tag = "2")]
+    pub leaves_isr: bool,
 }
 /// What the planner remembers about a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -243,6 +256,9 @@ pub struct PartitionChanged {
     pub unverified_elr: ::core::option::Option<BrokerIds>,
     #[prost(message, optional, tag = "15")]
     pub marks: ::core::option::Option<PlannerMarks>,
+    /// From version 4, which needs klamm.version 1. Unlike the other fields, it is absent only if there is no transfer.
+    #[prost(message, optional, tag = "16")]
+    pub transfer: ::core::option::Option<LeaderTransfer>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfigChanged {

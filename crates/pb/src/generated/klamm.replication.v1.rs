@@ -462,7 +462,7 @@ pub struct PingResponse {
     /// Its process waits for the CPU. `silence_timeout_ms` is then twice the configured one.
     #[prost(bool, tag = "3")]
     pub is_busy: bool,
-    /// It has acknowledged records with `acks=1` since its start, so a successor must call HandOver.
+    /// Always true. A successor of 0.6.0 calls HandOver only then.
     #[prost(bool, tag = "5")]
     pub needs_hand_over: bool,
 }

@@ -105,6 +105,11 @@ impl Leader {
             self.propose(IsrChange::ConfirmRecovery, vec![partition.broker], partition, step);
             return;
         }
+        if let Some(drained) = self.finish_drain(partition, step.now) {
+            let members = self.isr.committed().iter().copied().collect();
+            self.propose_with(IsrChange::Transfer, (members, drained), partition, step);
+            return;
+        }
         let committed = self.isr.committed();
         let joins = |(broker, progress): &(&BrokerId, &FollowerProgress)| {
             !committed.contains(broker) && self.wants_to_join(**broker, progress, partition, step.now)
@@ -141,13 +146,23 @@ impl Leader {
         partition: &mut Partition,
         step: &mut Step<'_>,
     ) {
+        self.propose_with(change, (members, Vec::new()), partition, step);
+    }
+
+    fn propose_with(
+        &mut self,
+        change: IsrChange,
+        (members, drained): (Vec<BrokerId>, Vec<BrokerId>),
+        partition: &mut Partition,
+        step: &mut Step<'_>,
+    ) {
         let Some(registration) = &partition.registration else { return };
         let (leader_epoch, partition_epoch) = (registration.leader_epoch, registration.partition_epoch);
         let member = |broker| IsrMember { broker, broker_epoch: self.member_epoch(broker, partition) };
         let members = members.into_iter().map(member).collect();
         let id = ProposalId(partition.next_id());
         let broker_epoch = partition.broker_epoch;
-        let proposal = IsrProposal { id, broker_epoch, leader_epoch, partition_epoch, members };
+        let proposal = IsrProposal { id, broker_epoch, leader_epoch, partition_epoch, members, drained };
         step.push(Effect::ProposeIsr(proposal.clone()));
         self.isr.propose(change, proposal);
     }
@@ -197,7 +212,12 @@ impl Leader {
                 if !proves {
                     ProposalOutcome::Resend
                 } else if leader_epoch == self.epoch && known.is_some_and(|known| partition_epoch >= known) {
-                    partition.adopt_accepted(partition_epoch, &in_sync_replicas, min_in_sync_replicas);
+                    partition.adopt_accepted(
+                        partition_epoch,
+                        &in_sync_replicas,
+                        min_in_sync_replicas,
+                        pending.change,
+                    );
                     self.isr = IsrState::Committed(in_sync_replicas);
                     self.on_in_sync_set_known(partition, step);
                     return;
@@ -242,6 +262,7 @@ impl Leader {
     /// The committed set has changed: the high watermark may advance, or the set may be too small for pending
     /// appends.
     pub(crate) fn on_in_sync_set_known(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
+        self.update_drain(partition, step);
         let committed = self.isr.committed();
         for (broker, progress) in self.followers.iter_mut() {
             progress.set_in_sync(step.now, committed.contains(broker));

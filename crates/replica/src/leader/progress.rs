@@ -4,6 +4,9 @@ use klamm_types::{BrokerEpoch, Offset, Timestamp, mutant};
 
 use crate::event::FollowerFetch;
 
+/// How long the high watermark waits for a follower outside the in-sync set that has stopped fetching.
+const JOINING_SILENCE_MAX_MS: i64 = 1_000;
+
 /// A follower's progress according to its fetches *in this leader epoch*.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct FollowerProgress {
@@ -20,6 +23,8 @@ pub struct FollowerProgress {
 pub struct Fetched {
     /// The follower has everything before this offset: the flushed offset of its fetch.
     pub end_offset: Offset,
+    /// The end of its log, flushed or not.
+    pub log_end_offset: Offset,
     /// The first offset of its log.
     pub log_start_offset: Offset,
     /// Its log starts here or later, also after a crash.
@@ -80,6 +85,7 @@ impl FollowerProgress {
         let FollowerFetch { log_start_offset, flushed_start_offset, lacks_until, broker_epoch, .. } = *fetch;
         self.fetched = Some(Fetched {
             end_offset,
+            log_end_offset: fetch.offset,
             log_start_offset,
             flushed_start_offset,
             lacks_until,
@@ -136,7 +142,15 @@ impl FollowerProgress {
         lag_max_ms: i64,
     ) -> bool {
         let has_shown = self.caught_up_at.is_some_and(|at| self.counts(at));
-        has_shown && self.is_caught_up(now, leader_end_offset, lag_max_ms)
+        let is_heard = self.holds_all(leader_end_offset) || self.silent_at().is_some_and(|at| now < at);
+        has_shown && is_heard && self.is_caught_up(now, leader_end_offset, lag_max_ms)
+    }
+
+    /// When a follower outside the set that lacks records no longer counts as fetching, for example because its disk is
+    /// demoted. `None` for a member.
+    pub(crate) fn silent_at(&self) -> Option<Timestamp> {
+        let heard_at = self.out_since.and(self.caught_up_at.max(self.fetched.map(|fetched| fetched.at)))?;
+        Some(heard_at.plus_millis(JOINING_SILENCE_MAX_MS))
     }
 
     /// Whether an observation at `at` still counts: the follower has not left the in-sync set since.

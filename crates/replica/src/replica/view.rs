@@ -86,6 +86,16 @@ impl Replica {
         matches!(self.role, Role::Leader(_))
     }
 
+    /// Whether the controller wants another leader. The present one then acknowledges nothing with `acks=1`.
+    pub fn is_transferring(&self) -> bool {
+        self.partition.transfer().is_some()
+    }
+
+    /// Whether this replica leads, and `successor` has all records that were acknowledged with `acks=1`.
+    pub fn is_drained_to(&self, successor: BrokerId) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.is_drained_to(successor, &self.partition))
+    }
+
     /// Whether the log is out of service.
     pub fn is_failed(&self) -> bool {
         matches!(self.role, Role::Failed)

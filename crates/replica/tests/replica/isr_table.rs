@@ -386,6 +386,28 @@ fn a_minimum_that_was_raised_holds_from_the_answer_on() {
 }
 
 #[test]
+fn a_follower_that_is_about_to_join_is_awaited_only_while_it_fetches() {
+    // Broker 4 catches up while the proposal for broker 3 is pending, and then stops fetching.
+    let mut solo = Solo::leading(&[1, 2]);
+    let mut states = brokers();
+    states.insert(BrokerId(4), klamm_replica::BrokerState { epoch: BrokerEpoch(14), ..states[&BrokerId(1)] });
+    let mut registration = registration(1, &[1, 2], 1, 2);
+    registration.replicas.push(BrokerId(4));
+    solo.step(Event::RegistrationChanged { config: None, registration, brokers: states });
+    proposal(&solo.fetch(3, 0, -1));
+    solo.fetch(4, 0, -1);
+    solo.now += 5_000;
+    solo.append(1, 1);
+    solo.flush();
+    solo.fetch(2, 1, 1);
+    solo.fetch(3, 1, 1);
+    assert_eq!(solo.high_watermark(), 0);
+    assert_eq!(solo.replica.next_wakeup(Timestamp(solo.now)), Some(Timestamp(solo.now + 1_000)));
+    solo.now += 1_000;
+    assert_eq!(solo.step(Event::Tick), [advances(1), acknowledged(1, 0)]);
+}
+
+#[test]
 fn an_idle_partition_needs_no_clock() {
     let mut solo = Solo::leading(&[1, 2, 3]);
     solo.fetch(2, 0, -1);

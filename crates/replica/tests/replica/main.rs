@@ -11,4 +11,5 @@ mod search;
 mod solo;
 mod tier;
 mod tiered_table;
+mod transfer_table;
 mod world;

@@ -45,6 +45,7 @@ pub(crate) fn registration(
         partition_epoch: PartitionEpoch(partition_epoch),
         recovery: LeaderRecovery::Recovered,
         last_unclean_epoch: None,
+        transfer: None,
     }
 }
 

@@ -313,5 +313,6 @@ fn registration_of(registration: &PartitionRegistration) -> Registration {
             klamm_metadata::LeaderRecovery::Recovering => LeaderRecovery::Recovering,
         },
         last_unclean_epoch: registration.last_unclean_epoch,
+        transfer: registration.transfer,
     }
 }

@@ -104,6 +104,7 @@ fn position_of(log: &Log) -> LogPosition {
 pub(crate) struct ProducedBatch<'a> {
     pub(crate) producer: usize,
     pub(crate) attempt: u64,
+    pub(crate) acks: Acks,
     pub(crate) records: &'a Bytes,
 }
 
@@ -319,7 +320,7 @@ impl Hosted {
         &mut self,
         now: Timestamp,
         lease_until: Timestamp,
-        ProducedBatch { producer, attempt, records }: ProducedBatch<'_>,
+        ProducedBatch { producer, attempt, acks, records }: ProducedBatch<'_>,
         out: &mut Vec<Request>,
     ) {
         if !self.enter(now, out) {
@@ -331,7 +332,7 @@ impl Hosted {
         self.appends.insert(id, (producer, attempt));
         self.appending = records.to_vec();
         let deadline = now.plus_millis(APPEND_WAIT_MS);
-        let request = AppendRequest { id, acks: Acks::All, leader_epoch: None, deadline, lease_until };
+        let request = AppendRequest { id, acks, leader_epoch: None, deadline, lease_until };
         self.feed(now, Event::AppendRequested(request), out);
     }
 

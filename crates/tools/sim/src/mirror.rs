@@ -218,7 +218,12 @@ impl Run {
         }
         self.requests += 1;
         self.waiting.insert(self.requests, Waiting::Producer(number));
-        let batch = ProducedBatch { producer: 0, attempt: self.requests, records: &producer.batch };
+        let batch = ProducedBatch {
+            producer: 0,
+            attempt: self.requests,
+            acks: klamm_replica::Acks::All,
+            records: &producer.batch,
+        };
         hosted.produce(now, Timestamp(i64::MAX), batch, out);
     }
 

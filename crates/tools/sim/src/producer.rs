@@ -1,4 +1,4 @@
-//! An idempotent producer with `acks=all`. It has one batch in flight, which it resends until it is
+//! An idempotent producer with `acks=all`, or in some runs `acks=1`. It has one batch in flight, which it resends until it is
 //! acknowledged. Some producers leave their sequence at times, and take a new epoch when they are refused.
 
 use bytes::Bytes;
@@ -25,6 +25,8 @@ pub(crate) struct Producer {
     /// The epoch of the newest leader that has acknowledged a batch. Clients do not return to an older leader
     /// (KIP-320).
     pub(crate) acknowledged_by: LeaderEpoch,
+    /// Since when it has had no acknowledgement, although the cluster could give one.
+    pub(crate) waits_since: Option<Timestamp>,
     /// The producer's transactions, if the topic has any.
     pub(crate) transactions: Option<Transactions>,
 }
@@ -48,6 +50,7 @@ impl Producer {
             attempt: 0,
             in_flight: None,
             acknowledged_by: LeaderEpoch::NONE,
+            waits_since: None,
             transactions: scenario.has_transactions().then(Transactions::default),
         }
     }

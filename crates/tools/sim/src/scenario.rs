@@ -29,6 +29,8 @@ pub(crate) struct Scenario {
     pub(crate) replica_lag_time_max_ms: i64,
     /// Whether the topic is compacted, and written in transactions.
     pub(crate) is_compacted: bool,
+    /// Whether nothing fails, and most producers use `acks=1`.
+    pub(crate) is_graceful: bool,
     /// `Some` if the topic is tiered.
     pub(crate) tiering: Option<Tiering>,
     /// Weights of the faults; 0 turns one off.
@@ -91,6 +93,7 @@ impl Scenario {
             duplication: if lossy_net { chance.range(0, 50) as u32 } else { 0 },
             replica_lag_time_max_ms: chance.range(500, 10_000) as i64,
             is_compacted: false,
+            is_graceful: false,
             tiering: None,
             weights: FaultWeights::draw(chance),
         }
@@ -101,6 +104,22 @@ impl Scenario {
     /// which it finds that out.
     pub(crate) fn compacted(self) -> Self {
         Self { is_compacted: true, weights: FaultWeights { reassign: 0, ..self.weights }, ..self }
+    }
+
+    /// Returns this scenario with frequent planned changes, and no failure of a broker, a disk or a link.
+    pub(crate) fn graceful(self) -> Self {
+        let FaultWeights { controller_failover, slow_disk, reassign, elect, set_minimum, .. } = self.weights;
+        let weights = FaultWeights {
+            clean_restart: 10,
+            elect: elect + 2,
+            controller_failover: controller_failover.min(1),
+            slow_disk,
+            reassign,
+            set_minimum,
+            ..FaultWeights::default()
+        };
+        let fault_interval_us = self.fault_interval_us / 4;
+        Self { is_graceful: true, weights, fault_interval_us, loss: 0, duplication: 0, ..self }
     }
 
     /// Returns this scenario with a tiered topic. Its quorum is never restored, since simulated backups do

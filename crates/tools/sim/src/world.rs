@@ -13,6 +13,7 @@ mod restore;
 mod slow_disks;
 mod tails;
 mod tiers;
+mod transfers;
 
 use std::fmt::Write as _;
 
@@ -156,6 +157,7 @@ impl World {
         let (scenario, damage) = match seed % 10 {
             0 => (scenario.compacted(), damage),
             5 => (scenario.tiered(&mut chance), damage::Damage::none()),
+            8 => (scenario.graceful(), damage::Damage::none()),
             _ => (scenario, damage),
         };
         Self::from_scenario(scenario, damage, chance, with_trace)
@@ -275,6 +277,7 @@ impl World {
             Happening::ControlTick => {
                 let now = self.scheduler.now();
                 self.decide(|quorum| quorum.tick(now));
+                transfers::check_progress(self);
                 self.scheduler.after(CONTROL_TICK_US, Happening::ControlTick);
             }
             Happening::SampleDisks => slow_disks::sample_disks(self),

@@ -136,7 +136,7 @@ impl<'a> SessionStreams<'a> {
     ) -> Result<Option<HeartbeatOutcome>, StreamEnd> {
         let clock = self.options.clock;
         let cache = &self.options.cache;
-        let applied = cache.settled_offset();
+        let applied = cache.applied_offset();
         self.options.lease.on_applied(applied);
         let requested = *self.requested.borrow_and_update();
         let due = self.session.due_at(applied, requested);
@@ -154,13 +154,13 @@ impl<'a> SessionStreams<'a> {
             () = until(silent) => Err(StreamEnd::Broken(RpcError::TimedOut)),
             () = until(due) => self.send(heartbeats).map(|()| None),
             // The next turn will then send a heartbeat earlier.
-            () = cache.until_settled_past(applied) => Ok(None),
+            _ = cache.applied_past(applied) => Ok(None),
             Ok(()) = self.requested.changed() => Ok(None),
         }
     }
 
     fn send(&mut self, heartbeats: &mpsc::Sender<pb::HeartbeatRequest>) -> Result<(), StreamEnd> {
-        let applied: Offset = self.options.cache.settled_offset();
+        let applied: Offset = self.options.cache.applied_offset();
         let requested = *self.requested.borrow();
         let now = self.options.clock.now();
         let Heartbeat { sequence, applied, requested } = self.session.heartbeat(now, applied, requested);
@@ -234,7 +234,7 @@ impl<'a> SessionStreams<'a> {
             Some(offset) => lease.renew_once_applied(offset, sent, until, clock.now()),
             None => lease.renew(sent, until),
         }
-        lease.on_applied(cache.settled_offset());
+        lease.on_applied(cache.applied_offset());
     }
 
     fn on_rejection(&self, rejection: &pb::RequestError) -> StreamEnd {

@@ -282,6 +282,7 @@ impl Cluster {
         self.change(|partition| {
             partition.leader = Some(BrokerId(leader));
             partition.isr = isr;
+            partition.transfer = None;
             partition.leader_epoch = partition.leader_epoch.next().unwrap();
         })
         .await;

@@ -231,6 +231,7 @@ impl World {
                 partition_epoch,
                 isr,
                 recovery: LeaderRecovery::Recovered,
+                drained: Vec::new(),
             });
         }
         for (broker, proposals) in by_leader {

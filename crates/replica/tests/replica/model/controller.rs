@@ -75,6 +75,7 @@ impl Controller {
             partition_epoch: self.partition_epoch,
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: None,
+            transfer: None,
         };
         self.images.push(Rc::new((registration, self.brokers.clone())));
     }

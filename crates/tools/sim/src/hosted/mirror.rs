@@ -33,7 +33,12 @@ impl Hosted {
         out: &mut Vec<Request>,
     ) -> Option<Decided> {
         self.mirroring.request = Some(request);
-        self.produce(now, Timestamp(i64::MAX), ProducedBatch { producer: 0, attempt, records }, out);
+        self.produce(
+            now,
+            Timestamp(i64::MAX),
+            ProducedBatch { producer: 0, attempt, acks: klamm_replica::Acks::All, records },
+            out,
+        );
         std::mem::take(&mut self.mirroring).decided
     }
 

@@ -172,6 +172,7 @@ impl Cluster {
             partition_epoch: PartitionEpoch(image.epoch),
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: None,
+            transfer: None,
         };
         let state = BrokerState { epoch: BROKER_EPOCH, fenced: false, shutting_down: false };
         let brokers = BROKERS.map(|id| (id, state)).into();

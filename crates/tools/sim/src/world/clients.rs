@@ -56,9 +56,10 @@ impl World {
         partition: PartitionId,
         batch: &bytes::Bytes,
     ) {
+        let acks = super::transfers::acks_of(self, id, producer);
         match super::peers::lease_of(self, id, partition) {
             Some(lease) => self.with_replica(id, None, partition, |hosted, now, out| {
-                hosted.produce(now, lease, ProducedBatch { producer, attempt, records: batch }, out);
+                hosted.produce(now, lease, ProducedBatch { producer, attempt, acks, records: batch }, out);
             }),
             None => {
                 let answer = Message::ProduceResponse { attempt, outcome: ProduceOutcome::Retriable };
@@ -76,6 +77,7 @@ impl World {
             ProduceOutcome::Acknowledged(offset, epoch) => {
                 producer.acknowledged_by = producer.acknowledged_by.max(epoch);
                 let Some(sent) = producer.on_acknowledged() else { return };
+                producer.waits_since = None;
                 self.oracle.acknowledge(producer.partition, offset, &sent.values);
                 if let Some(transactions) = &mut producer.transactions {
                     transactions.on_acknowledged(offset);

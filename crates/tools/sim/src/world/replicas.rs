@@ -133,6 +133,7 @@ impl World {
                 partition_epoch: proposal.partition_epoch,
                 isr: isr.collect(),
                 recovery: klamm_metadata::LeaderRecovery::Recovered,
+                drained: proposal.drained.clone(),
             }],
         };
         let message = Message::Propose { instance, partition, proposal: proposal.id, request };

@@ -165,6 +165,7 @@ fn act_on_health(world: &mut World, id: BrokerId) {
             topic: topic.id,
             partition,
             leader_epoch: hosted.replica.leader_epoch(),
+            is_stuck: hosted.is_suspended(),
         })
         .collect();
     let outdated =

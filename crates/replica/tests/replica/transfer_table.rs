@@ -1,0 +1,135 @@
+//! A leader drains for a planned change of leader.
+
+use klamm_replica::{
+    Acks, AppendError, AppendId, AppendRequest, Effect, Event, FollowerFetch, FollowerFetchId, IsrResponse,
+    LogPosition, Registration,
+};
+use klamm_types::{BrokerId, LeaderEpoch, LeaderTransfer, Offset, PartitionEpoch, Timestamp};
+
+use crate::solo::*;
+
+const HELD: u64 = 9;
+
+fn begin(solo: &mut Solo, successor: Option<i32>, leaves_isr: bool) -> Vec<Effect> {
+    let transfer = Some(LeaderTransfer { successor: successor.map(BrokerId), leaves_isr });
+    solo.step(image(Registration { transfer, ..registration(1, &[1, 2, 3], 1, 2) }))
+}
+
+fn write(solo: &mut Solo, id: u64) -> Vec<Effect> {
+    let base_offset = Offset(solo.log_end());
+    solo.step(Event::AppendRequested(solo.request(id, Acks::Leader)));
+    solo.step(Event::Appended { id: AppendId(id), base_offset, end_offset: base_offset.next() })
+}
+
+/// Has acknowledged a record that no follower has, and holds an append for the transfer to broker 2.
+fn draining(leaves_isr: bool) -> Solo {
+    let mut solo = Solo::leading(&[1, 2, 3]);
+    assert!(write(&mut solo, 1).contains(&acknowledged(1, 0)));
+    assert_eq!(begin(&mut solo, Some(2), leaves_isr), []);
+    assert_eq!(solo.step(Event::AppendRequested(solo.request(HELD, Acks::Leader))), []);
+    solo
+}
+
+/// The follower has the first record, but not on its disk.
+fn fetch_unflushed(solo: &mut Solo, broker: i32) -> Vec<Effect> {
+    let fetch = FollowerFetch { flushed_offset: Offset::ZERO, ..solo.fetch_of(broker, 1, 1) };
+    solo.step(Event::FollowerFetched { id: FollowerFetchId(7), fetch })
+}
+
+/// Returns how long it was until the next wake-up, and its effects.
+fn wake(solo: &mut Solo) -> (i64, Vec<Effect>) {
+    let at = solo.replica.next_wakeup(Timestamp(solo.now)).expect("a timer is set").0;
+    (at - std::mem::replace(&mut solo.now, at), solo.step(Event::Tick))
+}
+
+fn drained(effects: &[Effect]) -> Vec<i32> {
+    proposal(effects).drained.iter().map(|broker| broker.0).collect()
+}
+
+fn rejected(leader: i32, epoch: i32) -> Effect {
+    let error = AppendError::NotLeader { leader: Some(BrokerId(leader)), leader_epoch: LeaderEpoch(epoch) };
+    Effect::CompleteAppend { id: AppendId(HELD), outcome: Err(error) }
+}
+
+#[test]
+fn the_successor_must_have_fetched_but_not_flushed() {
+    let mut solo = draining(false);
+    assert_eq!(drained(&fetch_unflushed(&mut solo, 2)), [1, 2]);
+    assert!(solo.step(image(registration(2, &[1, 2, 3], 2, 3))).contains(&rejected(2, 2)));
+    assert_eq!(solo.log_end(), 1);
+}
+
+#[test]
+fn appends_with_acks_all_do_not_delay_the_election() {
+    let mut solo = Solo::leading(&[1, 2, 3]);
+    solo.append(1, 5);
+    assert_eq!(drained(&begin(&mut solo, Some(2), true)), [1, 2, 3]);
+}
+
+#[test]
+fn a_producer_with_acks_all_waits_only_for_the_election() {
+    let mut solo = draining(true);
+    solo.append(2, 1);
+    fetch_unflushed(&mut solo, 2);
+    assert_eq!(solo.step(Event::AppendRequested(solo.request(3, Acks::All))), []);
+    let of_coordinator = AppendRequest { leader_epoch: Some(LeaderEpoch(1)), ..solo.request(4, Acks::All) };
+    assert_eq!(solo.step(Event::AppendRequested(of_coordinator)).len(), 1);
+}
+
+#[test]
+fn records_of_an_earlier_leader_may_have_been_acknowledged() {
+    let mut solo = Solo::new(config(), log(0, 3, 5, &[(0, 0)]));
+    solo.step(image(registration(1, &[1, 2, 3], 1, 1)));
+    solo.fetch(2, 4, 0);
+    solo.fetch(3, 5, 0);
+    assert_eq!(drained(&begin(&mut solo, None, true)), [1, 3]);
+}
+
+#[test]
+fn a_record_that_the_broker_acknowledges_early_counts() {
+    let mut solo = Solo::new(config(), LogPosition::empty());
+    solo.step(image(registration(1, &[1, 2, 3], 1, 1)));
+    solo.append(1, 1);
+    solo.step(Event::AcknowledgedEarly(Offset(1)));
+    assert_eq!(drained(&begin(&mut solo, None, true)), [1]);
+}
+
+#[test]
+fn a_slow_successor_is_given_up_after_a_second() {
+    let mut solo = draining(false);
+    let (waited, effects) = wake(&mut solo);
+    assert_eq!((waited, drained(&effects)), (1_000, vec![1]));
+    let answer = IsrResponse::Accepted {
+        leader_epoch: LeaderEpoch(1),
+        partition_epoch: PartitionEpoch(3),
+        in_sync_replicas: set(&[1, 2, 3]),
+        min_in_sync_replicas: 2,
+    };
+    let proposal = proposal(&effects).id;
+    assert_eq!(solo.step(Event::IsrProposalCompleted { proposal, answer }), [rejected(1, 1)]);
+    assert!(write(&mut solo, 2).contains(&acknowledged(2, 1)));
+}
+
+#[test]
+fn a_leader_that_must_leave_waits_for_any_successor() {
+    let mut solo = draining(true);
+    assert_eq!(fetch_unflushed(&mut solo, 3).len(), 1, "only the response");
+    assert_eq!(drained(&wake(&mut solo).1), [1, 3]);
+
+    let mut solo = draining(true);
+    assert_eq!(wake(&mut solo), (1_000, vec![]));
+    let (waited, effects) = wake(&mut solo);
+    assert_eq!((waited, drained(&effects)), (9_000, vec![1]));
+}
+
+#[test]
+fn without_a_response_of_the_controller_acks_1_waits_for_the_commit() {
+    let mut solo = draining(true);
+    fetch_unflushed(&mut solo, 2);
+    assert_eq!(wake(&mut solo), (1_000, vec![]));
+    assert_eq!(wake(&mut solo), (2_000, vec![rejected(1, 1)]));
+    assert!(!write(&mut solo, 2).contains(&acknowledged(2, 1)));
+    solo.flush();
+    solo.fetch(2, 2, 1);
+    assert!(solo.fetch(3, 2, 1).contains(&acknowledged(2, 1)));
+}

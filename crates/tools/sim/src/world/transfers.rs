@@ -1,0 +1,44 @@
+//! Producers with `acks=1`, in runs whose changes of leader are all planned.
+//!
+//! The oracle treats their acknowledgements like all others, which checks `planned-change-loses-nothing`.
+
+use klamm_replica::Acks;
+use klamm_types::BrokerId;
+
+use super::World;
+
+/// How long a producer with `acks=1` may wait while its partition has a leader and a controller is active.
+const WAIT_MAX_MS: i64 = 2_000;
+/// The same if followers may be seconds behind: the longest drain, and the longest wait for the election after it.
+const SLOW_WAIT_MAX_MS: i64 = 13_000;
+
+fn uses_acks_1(world: &World, producer: usize) -> bool {
+    world.scenario.is_graceful && producer < 2
+}
+
+/// As on a real broker, `acks=1` counts only during a session.
+pub(super) fn acks_of(world: &World, id: BrokerId, producer: usize) -> Acks {
+    let process = world.broker(id).process.as_ref();
+    let has_session = process.is_some_and(|process| world.scheduler.now() < process.lease_until);
+    if uses_acks_1(world, producer) && has_session { Acks::Leader } else { Acks::All }
+}
+
+/// Asserts `transfer-is-bounded`.
+pub(super) fn check_progress(world: &mut World) {
+    let now = world.scheduler.now();
+    let image = world.quorum.image(world.quorum.committed());
+    let is_slow = world.scenario.delay_us.1 > 10_000;
+    let wait_max_ms = if is_slow { SLOW_WAIT_MAX_MS } else { WAIT_MAX_MS };
+    for number in 0..world.producers.len() {
+        let producer = &world.producers[number];
+        let known = image.topics.topics().next().and_then(|topic| topic.partition(producer.partition));
+        let can_write = world.quorum.is_active() && known.is_some_and(|known| known.leader.is_some());
+        let waits = uses_acks_1(world, number) && can_write && producer.in_flight.is_some();
+        let since = waits.then(|| producer.waits_since.unwrap_or(now));
+        assert!(
+            since.is_none_or(|since| now.millis_since(since) <= wait_max_ms),
+            "transfer-is-bounded: producer {number} waits since {since:?}: {known:?}"
+        );
+        world.producers[number].waits_since = since;
+    }
+}
