@@ -61,27 +61,12 @@ struct Contacts {
     partners: BTreeMap<BrokerId, usize>,
     /// The brokers that were called since the last tick.
     called: BTreeSet<BrokerId>,
-    /// The pinged brokers that have acknowledged no record before it was replicated.
-    without_hand_over: BTreeSet<BrokerId>,
-    /// Whether any has. Its producers follow the leadership to other brokers faster than pings can show.
-    has_seen_hand_over_need: bool,
 }
 
 impl PeerLinks {
     /// The brokers that have a replica of one of this broker's partitions.
     pub(crate) fn partners(&self) -> Vec<BrokerId> {
         self.contacts.lock().partners.keys().copied().collect()
-    }
-
-    /// Whether `broker` may have acknowledged records before they were replicated.
-    pub(crate) fn may_need_hand_over(&self, broker: BrokerId) -> bool {
-        let contacts = self.contacts.lock();
-        contacts.has_seen_hand_over_need || !contacts.without_hand_over.contains(&broker)
-    }
-
-    /// Whether any pinged broker has ever reported such records.
-    pub(crate) fn has_seen_hand_over_need(&self) -> bool {
-        self.contacts.lock().has_seen_hand_over_need
     }
 
     /// A broker that is asked about is pinged from then on.
@@ -193,7 +178,6 @@ impl LinkState {
 pub(super) enum PingOutcome {
     Responded {
         took: Duration,
-        needs_hand_over: bool,
     },
     Failed {
         target: String,
@@ -224,7 +208,6 @@ impl LinkTable {
         let active = others.filter_map(|id| image.cluster.broker(*id)).filter(|broker| broker.is_active());
         let wanted: BTreeSet<_> = active.map(|it| (it.id, it.epoch)).chain(watched.iter().copied()).collect();
         for ((broker, _), _) in self.links.extract_if(.., |peer, _| !wanted.contains(peer)) {
-            contacts.without_hand_over.remove(&broker);
             if let Some(address) = self.brokers.address(broker) {
                 self.brokers.channels.forget(&address, TrafficClass::Liveness);
             }
@@ -256,12 +239,7 @@ impl LinkTable {
         link.is_ping_pending = false;
         let had_alarm = link.alarm().is_some();
         match outcome {
-            PingOutcome::Responded { took, needs_hand_over } => {
-                link.on_response(took);
-                let mut contacts = self.brokers.links.contacts.lock();
-                contacts.has_seen_hand_over_need |= needs_hand_over;
-                contacts.without_hand_over.extend((!needs_hand_over).then_some(broker));
-            }
+            PingOutcome::Responded { took } => link.on_response(took),
             PingOutcome::Failed { target, error } => link.on_failure(sent, now, &target, error),
             PingOutcome::Unknown => {}
         }

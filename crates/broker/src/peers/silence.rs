@@ -158,7 +158,7 @@ impl SilenceWatch {
         }
         let outcome = match result {
             _ if was_paused => PingOutcome::Unknown,
-            Ok(response) => PingOutcome::Responded { took, needs_hand_over: response.needs_hand_over },
+            Ok(_) => PingOutcome::Responded { took },
             Err(error) => {
                 let address = self.brokers.address(broker).map(|at| format!(" at {at}")).unwrap_or_default();
                 PingOutcome::Failed { target: format!("broker {broker}{address}"), error: error.to_string() }

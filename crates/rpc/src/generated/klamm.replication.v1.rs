@@ -671,8 +671,8 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("klamm.replication.v1.Replication", "Ping"));
             self.inner.unary(req, path, codec).await
         }
-        /// Called by the elected successor of a live leader, before it leads. The leader stops acknowledging with `acks=1`,
-        /// and responds once the caller has flushed all that it has acknowledged in at least one partition.
+        /// Until the upgrade is finalized, the elected successor of a live leader calls this. The leader stops taking `acks=1`,
+        /// and responds once the caller has all that it has acknowledged in at least one partition.
         pub async fn hand_over(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -817,8 +817,8 @@ pub mod replication_server {
             tonic::Response<::klamm_pb::replication::v1::PingResponse>,
             tonic::Status,
         >;
-        /// Called by the elected successor of a live leader, before it leads. The leader stops acknowledging with `acks=1`,
-        /// and responds once the caller has flushed all that it has acknowledged in at least one partition.
+        /// Until the upgrade is finalized, the elected successor of a live leader calls this. The leader stops taking `acks=1`,
+        /// and responds once the caller has all that it has acknowledged in at least one partition.
         async fn hand_over(
             &self,
             request: tonic::Request<::klamm_pb::replication::v1::HandOverRequest>,
