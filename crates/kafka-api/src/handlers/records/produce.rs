@@ -461,6 +461,7 @@ impl Job {
         let code = match outcome {
             PartitionAppend::Held(..) => return,
             PartitionAppend::Rejected(failure) => Some(failure.code),
+            PartitionAppend::Written(pending) if pending.is_delayed() => Some(ErrorCode::NotLeaderOrFollower),
             PartitionAppend::Written(pending) => match pending.known() {
                 // This batch waits for an earlier one, and later batches wait for that one, too.
                 Some(Err(AppendFailure::Early(_))) => return,

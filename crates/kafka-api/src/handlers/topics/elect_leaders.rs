@@ -11,6 +11,8 @@ use klamm_protocol::messages::elect_leaders_request::TopicPartitions;
 use klamm_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use klamm_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
+use klamm_rpc::Deadline;
+use klamm_types::{PartitionId, TopicName};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
@@ -92,6 +94,7 @@ async fn hold(
     }
     let all = wanted.is_none();
     let change = ElectLeaders { unclean, all, partitions: wanted.unwrap_or_default() };
+    let deadline = Deadline::after(timeout(request.timeout_ms));
     let outcome = submit(cluster, Change::ElectLeaders(change), timeout(request.timeout_ms)).await?;
     let Outcome::ElectLeaders(outcome) = outcome else { return Err(ApiError::unexpected_outcome()) };
     let outcomes = outcome.partitions.into_iter();
@@ -99,7 +102,34 @@ async fn hold(
         .map(|PartitionOutcome { partition, refusal: rejection }| Some((partition?, item_result(rejection))));
     let outcomes: Option<Results> = outcomes.collect();
     let is_complete = |outcomes: &Results| expected.is_none_or(|expected| expected.len() == outcomes.len());
-    outcomes.filter(is_complete).ok_or(ApiError::unexpected_outcome())
+    let mut outcomes = outcomes.filter(is_complete).ok_or(ApiError::unexpected_outcome())?;
+    for (partition, outcome) in outcomes.iter_mut().filter(|(_, outcome)| !unclean && outcome.is_ok()) {
+        *outcome = until_transferred(cluster, partition, deadline).await;
+    }
+    Ok(outcomes)
+}
+
+/// The controller responds when it has begun a transfer, which may still be cancelled.
+async fn until_transferred(
+    cluster: &Cluster,
+    at: &PartitionReference,
+    deadline: Deadline,
+) -> Result<(), ApiError> {
+    loop {
+        let image = cluster.metadata.image();
+        let topic = TopicName::new(&at.topic).ok().and_then(|name| image.topics.topic_by_name(&name));
+        let Some(known) = topic.and_then(|topic| topic.partition(PartitionId(at.partition_id))) else {
+            return Ok(());
+        };
+        if known.leader == known.preferred_leader() {
+            return Ok(());
+        } else if known.transfer.is_none() && !deadline.is_over() {
+            let message = "the preferred leader has not caught up in time";
+            return Err(ApiError::new(ErrorCode::PreferredLeaderNotAvailable, message));
+        } else if !cluster.metadata.applied(image.provenance.last_offset.next(), deadline).await {
+            return Err(ApiError::new(ErrorCode::RequestTimedOut, "the election is still under way"));
+        }
+    }
 }
 
 fn group(results: Results) -> Vec<ReplicaElectionResult> {
