@@ -1,7 +1,8 @@
+use klamm_types::{LeaderEpoch, PartitionEpoch};
 use proptest::prelude::*;
 
 use super::*;
-use crate::PersistentMap;
+use crate::{PartitionChanged, PartitionRegistration, PersistentMap};
 
 fn ids(max: usize) -> impl Strategy<Value = Vec<BrokerId>> {
     prop::collection::vec((0..i32::MAX).prop_map(BrokerId), 0..max)

@@ -228,7 +228,7 @@ async fn a_disk_with_slow_syncs_is_demoted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handover_does_not_wait_for_a_successor_whose_disk_hangs() {
     let Some(disks) = Disks::new("a_handover_does_not_wait_for_a_successor_whose_disk_hangs") else { return };
-    let mut cluster = disks.start("", DEFAULT).await;
+    let cluster = disks.start("", DEFAULT).await;
     let successor = follower(&cluster).await;
     let leader = successor % 3 + 1;
     let third = leader % 3 + 1;

@@ -79,6 +79,7 @@ impl TestShard {
             partition_epoch: PartitionEpoch(0),
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: None,
+            transfer: None,
         };
         let created = partitions.map(PartitionId).map(|partition| MetadataRecord::PartitionCreated {
             topic,

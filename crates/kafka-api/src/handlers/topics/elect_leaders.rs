@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use klamm_broker::Deadline;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{ElectLeaders, PartitionOutcome, PartitionReference};
@@ -11,7 +12,6 @@ use klamm_protocol::messages::elect_leaders_request::TopicPartitions;
 use klamm_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use klamm_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
-use klamm_rpc::Deadline;
 use klamm_types::{PartitionId, TopicName};
 
 use crate::dispatch::context::RequestContext;

@@ -236,6 +236,7 @@ fn registration() -> PartitionRegistration {
         partition_epoch: PartitionEpoch(0),
         recovery: LeaderRecovery::Recovered,
         last_unclean_epoch: None,
+        transfer: None,
     }
 }
 
