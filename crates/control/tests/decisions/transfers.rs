@@ -63,11 +63,15 @@ fn a_leader_stops_only_after_it_has_drained() {
 
 #[test]
 fn the_successors_of_a_broker_are_spread() {
-    let mut cluster = cluster(2);
-    cluster.topic("u", 2, &[&[1, 2, 3][..]; 7]);
-    stop(&mut cluster, 1);
+    let mut cluster = Cluster::new(3);
+    cluster.finalize();
+    let (partitions, replication_factor) = (Some(30), Some(3));
+    cluster
+        .create(NewTopic { name: "t".to_owned(), partitions, replication_factor, ..NewTopic::default() })
+        .unwrap();
+    assert!(!stop(&mut cluster, 1));
     let successors = cluster.image.topics.partitions().filter_map(|(_, _, it)| it.transfer?.successor);
-    assert_eq!(successors.filter(|id| *id == b(2)).count(), 4);
+    assert_eq!(successors.filter(|id| *id == b(2)).count(), 5);
 }
 
 #[test]

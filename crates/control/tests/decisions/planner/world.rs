@@ -234,6 +234,29 @@ impl World {
                 drained: Vec::new(),
             });
         }
+        self.propose(by_leader);
+        self.drain();
+    }
+
+    /// The leaders complete their transfers.
+    fn drain(&mut self) {
+        let mut by_leader: BTreeMap<BrokerId, Vec<IsrProposal>> = BTreeMap::new();
+        for (topic, partition, known) in self.image.topics.partitions() {
+            let Some(leader) = known.transfer.and(known.leader) else { continue };
+            by_leader.entry(leader).or_default().push(IsrProposal {
+                topic: topic.id,
+                partition,
+                leader_epoch: known.leader_epoch,
+                partition_epoch: known.partition_epoch,
+                isr: Vec::new(),
+                recovery: LeaderRecovery::Recovered,
+                drained: known.replicas.clone(),
+            });
+        }
+        self.propose(by_leader);
+    }
+
+    fn propose(&mut self, by_leader: BTreeMap<BrokerId, Vec<IsrProposal>>) {
         for (broker, proposals) in by_leader {
             let request = AlterPartitionRequest {
                 broker,
