@@ -118,13 +118,13 @@ impl SilenceWatch {
     fn on_pinged(&self, pinged: Pinged, detector: &mut SilenceDetector, links: &mut LinkTable) {
         let Pinged { peer, sent, took, was_paused, result } = pinged;
         match result {
-            Ok(pb::PingResponse { silence_timeout_ms, is_busy, needs_hand_over }) => {
+            Ok(pb::PingResponse { silence_timeout_ms, is_busy, .. }) => {
                 let was_known = detector.may_report(peer);
                 detector.on_response(peer, PingResponse { silence_timeout_ms, is_busy }, took);
                 if !was_known && detector.may_report(peer) {
                     tracing::debug!(broker = %peer.0, "broker responds to pings; it is reported if it stops");
                 }
-                links.on_response(peer, needs_hand_over);
+                links.on_response(peer);
             }
             Err(error) => {
                 let now = self.clock.now();
