@@ -123,9 +123,9 @@ impl FlushQueue {
         let volume = log.log_dir().volume();
         log.flush.backlog.on_requested(volume);
         if volume.limits().gathers(log.flush.backlog.counted_bytes()) {
-            self.defer(log)
+            self.defer(log);
         } else {
-            self.request_now(log)
+            self.request_now(log);
         }
     }
 
