@@ -119,8 +119,9 @@ impl<K: Clone + Eq + Hash, T> FlushOrder<K, T> {
         let may_go = |urgency: &Urgency| {
             self.waiting(*urgency) > 0 && !(*urgency == Urgency::Background && holds_chores)
         };
-        let bytes_in_flight: u64 = self.classes.iter().map(|class| class.bytes_in_flight).sum();
-        if bytes_in_flight >= 2 * step_bytes {
+        let [awaited, unawaited, chores] = self.classes.each_ref().map(|class| class.bytes_in_flight);
+        // The step may have shrunk since a checkpoint began.
+        if awaited + unawaited + chores.min(step_bytes) >= 2 * step_bytes {
             // A quiet producer does not wait for the end of a step.
             return Some(Urgency::Awaited).filter(|awaited| may_go(awaited) && !has_step(*awaited));
         }
@@ -183,6 +184,15 @@ mod tests {
         assert_eq!(begin_all(&mut order, Duration::ZERO, 50 * STEP).len(), 1);
         order.push(Urgency::Unawaited, 0, Urgency::Unawaited);
         assert_eq!(begin_all(&mut order, Duration::from_secs(1), STEP)[0].0, Urgency::Unawaited);
+    }
+
+    #[test]
+    fn a_checkpoint_that_began_with_a_larger_step_leaves_one_too() {
+        let mut order = FlushOrder::default();
+        order.push(Urgency::Background, 0, Urgency::Background);
+        assert!(order.pop(Duration::ZERO, 10 * STEP, |_| 50 * STEP).is_some());
+        (0..10).for_each(|topic| order.push(Urgency::Unawaited, topic, Urgency::Unawaited));
+        assert_eq!(begin_all(&mut order, Duration::ZERO, STEP).len(), 1);
     }
 
     #[test]
