@@ -10,7 +10,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::stores::TestStore;
 use klamm_tests::tools::Jars;
-use klamm_tests::volume::FileSystem;
+use klamm_tests::volume::{Cap, FileSystem};
 use klamm_types::{TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
@@ -69,6 +69,8 @@ pub(crate) struct BedSpec<'a> {
     pub(crate) slow_disks: &'a [PathBuf],
     /// If set, each node has a volume of its own with this file system, instead of `data_disks`.
     pub(crate) volumes: Option<FileSystem>,
+    /// What Klamm is told about these volumes.
+    pub(crate) stated_cap: Option<Cap>,
 }
 
 /// A cluster of each system, all with the same number of nodes.
@@ -133,6 +135,10 @@ impl Bed {
             [REBALANCE_DELAY, ASSIGNMENT_INTERVAL, DELETE_DELAY, LISTEN_BACKLOG].iter().chain(spec.settings)
         {
             (ours, theirs) = (ours.with(name, value), theirs.with(name, value));
+        }
+        if let Some(Cap { bytes_per_second, iops }) = spec.stated_cap {
+            ours = ours.with("klamm.disk.bytes.per.second", &bytes_per_second.to_string());
+            ours = ours.with("klamm.disk.iops", &iops.to_string());
         }
         let store = spec.has_store.then(store::start).transpose()?;
         if let Some(store) = &store {

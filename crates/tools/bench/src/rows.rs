@@ -295,6 +295,7 @@ fn run_in_turns(options: &Options, rows: &[&Row]) -> anyhow::Result<()> {
             data_disks: &data_disks,
             slow_disks: &if first.is_capped() { Vec::new() } else { slow_disks.directories() },
             volumes: first.is_capped().then_some(options.capped.volume_fs),
+            stated_cap: (first.is_capped() && options.capped.volume_stated).then(|| options.capped.cap()),
             // An older build may lack the settings.
             baseline: options.baseline.as_deref().filter(|_| !first.has_tls && first.has_others()),
         };

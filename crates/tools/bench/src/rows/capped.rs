@@ -36,6 +36,9 @@ pub(crate) struct CappedOptions {
     /// The writes that a volume completes per second
     #[arg(long, value_name = "N", default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(1..))]
     volume_iops: u32,
+    /// Tell Klamm both figures, in `klamm.disk.bytes.per.second` and `klamm.disk.iops`
+    #[arg(long)]
+    pub(super) volume_stated: bool,
     /// The file system of the volumes: ext4 or xfs
     #[arg(long, value_name = "NAME", default_value = "ext4", value_parser = file_system)]
     pub(super) volume_fs: FileSystem,
@@ -49,7 +52,7 @@ fn file_system(name: &str) -> Result<FileSystem, &'static str> {
 }
 
 impl CappedOptions {
-    fn cap(&self) -> Cap {
+    pub(super) fn cap(&self) -> Cap {
         Cap { bytes_per_second: u64::from(self.volume_rate) << 20, iops: self.volume_iops }
     }
 }
