@@ -223,9 +223,9 @@ impl LogManager {
         self.dirs.iter().map(|managed| managed.flusher.queue())
     }
 
-    /// How long the flushes of each directory took.
+    /// How long the fsyncs of each directory took.
     pub fn flush_durations(&self) -> impl Iterator<Item = (&Path, DurationCounts)> {
-        self.dirs.iter().map(|managed| (managed.dir.path(), managed.flusher.queue().durations()))
+        self.dirs.iter().map(|managed| (managed.dir.path(), managed.dir.volume().durations()))
     }
 
     /// [`Volume::reached_cap`](crate::Volume::reached_cap) of each directory.

@@ -51,7 +51,7 @@ impl DiskWatch {
             tokio::select! {
                 _ = samples.tick() => {
                     let is_busy = self.own_response.borrow().is_busy;
-                    monitor.on_sample(disk.calls.sample(is_busy));
+                    monitor.on_sample(disk.sample(is_busy));
                     if self.hang_timeout_ms.is_none() {
                         let sync_micros = monitor.state().sync_micros;
                         disk.state.store(Arc::new(DiskState { sync_micros, ..DiskState::default() }));

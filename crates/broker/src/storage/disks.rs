@@ -14,13 +14,14 @@ mod timed_fs;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use klamm_log::Volume;
 use klamm_log::fs::{LogFs, OpenMode, write_all_at};
-use klamm_replica::{DiskHealth, DiskState};
+use klamm_replica::{DiskHealth, DiskSample, DiskState};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -44,7 +45,7 @@ pub const DISK_READERS_MAX: usize = 16;
 pub struct Disk {
     path: PathBuf,
     fs: Arc<dyn LogFs>,
-    pub(super) calls: Arc<DiskCalls>,
+    calls: Arc<DiskCalls>,
     /// As of the last sample or comparison.
     pub(super) state: ArcSwap<DiskState>,
     /// See [`BrokerConfig::disk_backlog_bytes`].
@@ -52,7 +53,9 @@ pub struct Disk {
     /// For reads of old records by consumers that are near the end of their log, and by those far behind.
     pub(crate) near_reads: Arc<Semaphore>,
     pub(crate) far_reads: Arc<Semaphore>,
-    pub(super) queue: DiskQueue,
+    /// Empty if the directory could not be opened.
+    pub(super) volume: OnceLock<Arc<Volume>>,
+    queue: DiskQueue,
     pub(super) demotions: AtomicU64,
     /// When the last probe ended, and how long it took. Locked during a probe.
     last_probe: Arc<tokio::sync::Mutex<Option<(Instant, Duration)>>>,
@@ -74,6 +77,7 @@ pub(crate) fn of_config(fs: &mut Arc<dyn LogFs>, config: &BrokerConfig) -> io::R
             backlog_limit: config.disk_backlog_bytes,
             near_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
             far_reads: Arc::new(Semaphore::new(DISK_READERS_MAX / 2)),
+            volume: OnceLock::new(),
             queue: DiskQueue::default(),
             demotions: AtomicU64::new(0),
             last_probe: Arc::default(),
@@ -136,6 +140,10 @@ impl Disk {
         self.threads.as_ref()
     }
 
+    pub(super) fn sample(&self, is_busy: bool) -> DiskSample {
+        self.calls.sample(self.volume.get().map(|volume| volume.durations()), is_busy)
+    }
+
     /// How long a sync takes, for the comparison with another broker's disk. Includes a probe, since an idle
     /// disk has no recent syncs. Does not return while the disk hangs.
     pub(crate) async fn latency_micros(self: Arc<Self>) -> u64 {
@@ -163,7 +171,8 @@ impl Disk {
     fn write_probe(&self) -> io::Result<()> {
         let path = self.path.join(PROBE_FILE);
         let file = self.fs.open(&path, OpenMode::Create)?;
-        let synced = write_all_at(file.as_ref(), b"probe\n", 0).and_then(|()| file.sync_data());
+        let sync = || self.volume.get().map_or(Ok(()), |volume| volume.measure(0, || file.sync_data()));
+        let synced = write_all_at(file.as_ref(), b"probe\n", 0).and_then(|()| sync());
         self.fs.remove_file(&path).and(synced)
     }
 }

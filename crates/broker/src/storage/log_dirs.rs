@@ -76,7 +76,7 @@ impl LogDirs {
         log_report(&report);
         for (dir, _) in manager.directories() {
             for disk in disks.iter().filter(|disk| disk.path() == dir.path()) {
-                disk.queue.volume.get_or_init(|| Arc::clone(dir.volume()));
+                disk.volume.get_or_init(|| Arc::clone(dir.volume()));
             }
         }
         let statuses = watch::Sender::new(statuses_of(&manager, &report));
@@ -188,7 +188,7 @@ impl LogDirs {
         dirs.filter_map(|(dir, _)| Some((dir.path().to_owned(), dir.missing_room()?))).collect()
     }
 
-    /// How long the flushes of each directory took.
+    /// How long the fsyncs of each directory took.
     pub fn flush_durations(&self) -> impl Iterator<Item = (&Path, DurationCounts)> {
         self.manager.flush_durations()
     }

@@ -243,7 +243,7 @@ fn group_commit(scale: Scale, size: usize, threads: usize) {
     let mut appends_per_flush = Vec::new();
     let burst = WRITERS / threads;
     let grouped = || {
-        let before = flusher.queue().durations().count;
+        let before = log.log_dir().volume().durations().count;
         let rate = write_for(time, threads, &template, |bytes| {
             let mut end = Offset::ZERO;
             for _ in 0..burst {
@@ -253,7 +253,7 @@ fn group_commit(scale: Scale, size: usize, threads: usize) {
             assert!(log.wait_flushed(end, Duration::from_secs(30)));
             burst as u64
         });
-        let flushes = (flusher.queue().durations().count - before).max(1);
+        let flushes = (log.log_dir().volume().durations().count - before).max(1);
         appends_per_flush.push(rate * time.as_secs_f64() / flushes as f64);
         rate
     };

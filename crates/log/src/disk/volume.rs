@@ -1,9 +1,11 @@
-//! Times the writes of a log directory for its [scheduler](klamm_schedule), and publishes the limits that follow.
+//! Times the fsyncs of a log directory, for its [scheduler](klamm_schedule), the disk monitor and the metrics. It also
+//! publishes the scheduler's limits.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use klamm_schedule::{Backlog, Limits, Rating, Throughput};
+use klamm_types::{DurationCounts, DurationHistogram};
 use parking_lot::Mutex;
 
 /// The load on the volume of one log directory. Appends and flushes read it without a lock.
@@ -11,6 +13,7 @@ use parking_lot::Mutex;
 pub struct Volume {
     started: Instant,
     throughput: Mutex<Throughput>,
+    durations: DurationHistogram,
     appended_bytes: AtomicU64,
     /// The bytes whose flush is requested and has not ended.
     unwritten_bytes: AtomicU64,
@@ -26,6 +29,7 @@ impl Volume {
             started: now(),
             limits: fields_of(throughput.limits()).map(AtomicU64::new),
             throughput: Mutex::new(throughput),
+            durations: DurationHistogram::default(),
             appended_bytes: AtomicU64::new(0),
             unwritten_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
@@ -50,6 +54,11 @@ impl Volume {
         self.throughput.lock().reached_cap(self.now())
     }
 
+    /// How long the fsyncs and writebacks took that have succeeded since the start.
+    pub fn durations(&self) -> DurationCounts {
+        self.durations.counts()
+    }
+
     pub(crate) fn limits(&self) -> Limits {
         let [backlog_bytes, step_bytes, journal_bytes, gather_micros] =
             self.limits.each_ref().map(|limit| limit.load(Ordering::Relaxed));
@@ -70,7 +79,7 @@ impl Volume {
     }
 
     /// Runs an fsync or a writeback of this many bytes.
-    pub(crate) fn measure<T>(&self, bytes: u64, write: impl FnOnce() -> T) -> T {
+    pub fn measure<E>(&self, bytes: u64, write: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         let mut throughput = self.throughput.lock();
         let begun = self.now();
         throughput.on_begun(begun);
@@ -78,16 +87,12 @@ impl Volume {
         let result = write();
         let mut throughput = self.throughput.lock();
         let ended = self.now();
-        throughput.on_ended(
-            ended,
-            ended.saturating_sub(begun),
-            bytes,
-            self.appended_bytes.load(Ordering::Relaxed),
-        );
+        let took = ended.saturating_sub(begun);
+        throughput.on_ended(ended, took, bytes, self.appended_bytes.load(Ordering::Relaxed));
         for (limit, value) in self.limits.iter().zip(fields_of(throughput.limits())) {
             limit.store(value, Ordering::Relaxed);
         }
-        result
+        result.inspect(|()| self.durations.add(took))
     }
 }
 

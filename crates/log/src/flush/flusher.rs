@@ -14,7 +14,6 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use klamm_schedule::{Running, Urgency};
-use klamm_types::DurationCounts;
 use parking_lot::{Condvar, MutexGuard};
 
 use crate::disk::log_dir::{FailOnPanic, LogDir};
@@ -253,8 +252,9 @@ impl FlushQueue {
         let mut burst = Burst::default();
         while let Some(mut logs) = self.next_small_flushes(&mut burst) {
             let batches = logs.iter().map(|log| log.flush.start_requested()).sum();
-            let (flushed, duration) = self.measured(|| succeeds(journal.dir(), || group.flush(&logs)));
-            burst.on_flushed(batches, duration);
+            let begun = now();
+            let flushed = watched(journal.dir(), || group.flush(&logs));
+            burst.on_flushed(batches, now() - begun);
             let left_over = flushed.unwrap_or_else(|| {
                 // The directory's listener reports the error.
                 logs.iter().for_each(|log| log.wake_flush_waiters());
@@ -327,11 +327,6 @@ impl FlushQueue {
         self.lock().order.drop_chores();
     }
 
-    /// How long the flushes since the start took.
-    pub fn durations(&self) -> DurationCounts {
-        self.0.durations.counts()
-    }
-
     /// For the journal's queue and for the other one, if it is not empty: a number that changes when it advances.
     /// This never blocks for long.
     pub fn progress(&self) -> [Option<u64>; 2] {
@@ -353,8 +348,8 @@ impl FlushQueue {
                 Task::Checkpoint | Task::Release | Task::Summarize => log.flush.clear_chore_requested(),
             }
             let is_cut = match task {
-                Task::Flush => self.measured(|| succeeds(dir, || log.flush_step())).0,
-                Task::WriteBack => succeeds(dir, || log.write_back_step()),
+                Task::Flush => watched(dir, || log.flush_step()),
+                Task::WriteBack => watched(dir, || log.write_back_step()),
                 Task::Checkpoint => succeeds(dir, || log.checkpoint()).map(|_| false),
                 Task::Release => succeeds(dir, || log.release()).map(|()| false),
                 Task::Summarize => succeeds(dir, || log.summarize()).map(|_| false),
@@ -371,15 +366,6 @@ impl FlushQueue {
             }
             done = Some(running);
         }
-    }
-
-    fn measured<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
-        let _watched = klamm_os::Operation::begin();
-        let begun = now();
-        let done = work();
-        let duration = now() - begun;
-        self.0.durations.add(duration);
-        (done, duration)
     }
 
     /// The job after the one that is `done`; `None` when there is none left and the flusher stops.
@@ -441,7 +427,7 @@ impl FlushQueue {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "pauses of the threads, and a metric of the disk")]
+#[expect(clippy::disallowed_methods, reason = "pauses of the threads")]
 fn now() -> Instant {
     Instant::now()
 }
@@ -463,6 +449,12 @@ fn flush_requested_starts(mut logs: Vec<Arc<Log>>) -> Instant {
     logs.iter().for_each(|log| log.notify_listener());
     let pause = (now() - begun).saturating_sub(LOG_STARTS_QUICK) * LOG_STARTS_PAUSE_FACTOR;
     now() + pause.min(LOG_STARTS_PAUSE_MAX)
+}
+
+/// Like [`succeeds`], for work that the watchdog must see.
+fn watched<T, E>(dir: &LogDir, work: impl FnOnce() -> Result<T, E>) -> Option<T> {
+    let _watched = klamm_os::Operation::begin();
+    succeeds(dir, work)
 }
 
 /// The result of `work` on the files of `dir`, or `None` if it fails. A panic takes the directory out of

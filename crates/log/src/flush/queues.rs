@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use klamm_schedule::FlushOrder;
-use klamm_types::{DurationHistogram, TopicName};
+use klamm_types::TopicName;
 use parking_lot::{Condvar, Mutex};
 
 use crate::disk::volume::Volume;
@@ -21,7 +21,6 @@ pub(crate) struct Queues<L> {
     pub(super) pace: Condvar,
     /// Wakes the thread that writes the journal.
     pub(super) wake_journal: Condvar,
-    pub(super) durations: DurationHistogram,
     pub(super) volume: Arc<Volume>,
 }
 
@@ -98,7 +97,6 @@ impl<L> Queues<L> {
             wake: Condvar::new(),
             pace: Condvar::new(),
             wake_journal: Condvar::new(),
-            durations: DurationHistogram::default(),
             volume,
         }
     }

@@ -1,10 +1,8 @@
 //! Lets producers and followers wait for their turn while a disk is behind. [`Admission`] has the rules.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use klamm_log::Volume;
 use klamm_schedule::{Admission, Backlog, Writer};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -18,9 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 pub type DiskTurn = oneshot::Receiver<()>;
 
 #[derive(Debug, Default)]
-pub(crate) struct DiskQueue {
-    /// Empty if the directory could not be opened.
-    pub(crate) volume: OnceLock<Arc<Volume>>,
+pub(super) struct DiskQueue {
     waiting: Mutex<Admission<oneshot::Sender<()>>>,
     has_waiters: AtomicBool,
     first_waiter: Notify,
@@ -29,7 +25,7 @@ pub(crate) struct DiskQueue {
 impl Disk {
     /// `None` if nobody may be held up. The writers of a demoted disk that hangs have to learn of their new leaders.
     pub(crate) fn backlog(&self) -> Option<Backlog> {
-        let backlog = self.queue.volume.get()?.backlog();
+        let backlog = self.volume.get()?.backlog();
         let health = self.health();
         (!(health.is_hung() && health.is_demoted()))
             .then(|| Backlog { bytes_max: backlog.bytes_max.min(self.backlog_limit), ..backlog })
@@ -75,7 +71,7 @@ impl Disk {
 
     /// Returns whether writers still wait.
     fn serve(&self) -> bool {
-        let now = self.queue.volume.get().map_or(Duration::ZERO, |volume| volume.now());
+        let now = self.volume.get().map_or(Duration::ZERO, |volume| volume.now());
         let mut waiting = self.queue.waiting.lock();
         let backlog = self.backlog();
         let next = || match backlog {

@@ -1,11 +1,8 @@
 //! The writes and syncs that are in progress on one disk.
 
-use std::io;
-use std::time::Duration;
-
 use klamm_replica::DiskSample;
+use klamm_types::DurationCounts;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum CallKind {
@@ -17,7 +14,7 @@ enum CallKind {
 /// The calls in progress on one disk. The lock is never held during a call, so samples do not wait for the
 /// disk.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct DiskCalls {
+pub(super) struct DiskCalls {
     state: Mutex<State>,
 }
 
@@ -26,8 +23,8 @@ struct State {
     samples: u64,
     /// Each call, with the number of samples before it began.
     pending: Vec<(u64, CallKind)>,
-    /// The syncs since the last sample, and their total duration.
-    syncs: (u32, Duration),
+    /// How many syncs had ended at the last sample, and their total duration in seconds.
+    syncs: (u64, f64),
 }
 
 /// Ends a call when it is dropped, also by a panic.
@@ -48,14 +45,9 @@ impl DiskCalls {
         call()
     }
 
-    pub(super) fn sync(&self, call: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    pub(super) fn sync<T>(&self, call: impl FnOnce() -> T) -> T {
         let _pending = self.begin(CallKind::Sync);
-        let begun = Instant::now();
-        call()?;
-        let (count, total) = &mut self.state.lock().syncs;
-        *count = count.saturating_add(1);
-        *total += begun.elapsed();
-        Ok(())
+        call()
     }
 
     fn begin(&self, kind: CallKind) -> Pending<'_> {
@@ -65,12 +57,14 @@ impl DiskCalls {
         Pending(self, call)
     }
 
-    /// Takes a sample, in which the process `is_busy` or not.
-    pub(in crate::storage) fn sample(&self, is_busy: bool) -> DiskSample {
+    /// Takes a sample, in which the process `is_busy` or not. `syncs` are those that have ended so far.
+    pub(super) fn sample(&self, syncs: Option<DurationCounts>, is_busy: bool) -> DiskSample {
         let mut state = self.state.lock();
         state.samples += 1;
-        let (count, total) = std::mem::take(&mut state.syncs);
-        let sync_micros = total.checked_div(count).and_then(|mean| u64::try_from(mean.as_micros()).ok());
+        let sync_micros = syncs.and_then(|DurationCounts { count, sum, .. }| {
+            let (count_before, sum_before) = std::mem::replace(&mut state.syncs, (count, sum));
+            (((sum - sum_before) * 1e6) as u64).checked_div(count - count_before)
+        });
         let oldest = |kind| {
             let calls = state.pending.iter().filter(|call| call.1 == kind);
             calls.map(|(began, _)| state.samples - began).max().unwrap_or(0)

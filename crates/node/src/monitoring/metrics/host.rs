@@ -133,7 +133,7 @@ pub(super) fn write_demotions(broker: &Broker, samples: &mut Samples<'_, '_>) ->
 
 /// How long flushes take on the disk below each log directory.
 pub(super) fn write_flushes(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
-    let help = "How long a flush of a log to the disk took";
+    let help = "How long an fsync or a writeback of the logs took";
     let flushes = broker.replicas().log_dirs().flush_durations();
     let flushes = flushes.map(|(dir, counts)| (("directory", dir.display().to_string()), counts));
     samples.durations("broker_flush_duration_seconds", help, flushes)
