@@ -209,7 +209,7 @@ fn pings_of_unwatched(detector: &mut SilenceDetector, watched: &[PeerId], late_m
         for action in detector.tick(now, &[TWO, THREE], watched) {
             match action {
                 Action::Ping(THREE) if times.is_empty() => {
-                    detector.on_response(THREE, calm(600), Duration::ZERO)
+                    detector.on_response(THREE, calm(600), Duration::ZERO);
                 }
                 Action::Ping(THREE) => detector.on_error(THREE, now),
                 Action::Ping(TWO) => detector.on_response(TWO, calm(600), Duration::ZERO),
