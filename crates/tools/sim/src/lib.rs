@@ -7,14 +7,15 @@
 //! **Not for:** sockets, Raft and async runtimes, which have their own tests.
 //!
 //! **Called by:** its own binary and the test command. **Calls:** `replica`, `control`, `metadata`, `log`,
-//! `record`, `tier`.
+//! `record`, `schedule`, `tier`.
 //!
 //! A run depends only on its seed: the same seed gives the same trace, byte for byte. In the first phase
 //! faults happen (safety). In the second there are none, and within two minutes of virtual time all replicas
 //! must be in sync and equal (liveness).
 //!
 //! [`run_mistakes`] runs a second, smaller world, in which an operator makes mistakes, and [`run_mirrors`] a
-//! third, in which a partition mirrors another cluster. In that of [`run_detection`], slow nodes watch each other.
+//! third, in which a partition mirrors another cluster. In that of [`run_detection`], slow nodes watch each other,
+//! and in that of [`run_volumes`], brokers get more than their volumes can write.
 
 mod broker;
 mod bucket;
@@ -34,10 +35,11 @@ mod runner;
 mod scenario;
 mod scheduler;
 mod transactions;
+mod volumes;
 mod world;
 
 pub use detection::rack_loss::run_rack_loss;
 pub use outcome::Outcome;
 pub use runner::{
-    Totals, Violation, run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of,
+    Totals, Violation, run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, run_volumes, trace_of,
 };

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use klamm_sim::{run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
+use klamm_sim::{run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, run_volumes, trace_of};
 
 // Deep scenarios allocate many small things.
 #[global_allocator]
@@ -21,6 +21,9 @@ struct Arguments {
     /// Runs the campaign in which slow nodes on slow links watch each other
     #[arg(long, conflicts_with_all = ["seed", "mistakes", "mirrors"])]
     detection: bool,
+    /// Runs the campaign in which brokers get more than their volumes can write
+    #[arg(long, conflicts_with_all = ["seed", "mistakes", "mirrors", "detection"])]
+    volumes: bool,
     /// How many seeds to run
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     seeds: u64,
@@ -53,11 +56,13 @@ fn main() -> ExitCode {
             eprintln!("{done} seeds");
         }
     };
-    let Arguments { mistakes, mirrors, detection, first, seeds, threads, violations, .. } = arguments;
+    let Arguments { mistakes, mirrors, detection, volumes, first, seeds, threads, violations, .. } =
+        arguments;
     let totals = match mistakes {
         true => run_mistakes(first..first + seeds, threads, violations),
         false if mirrors => run_mirrors(first..first + seeds, threads, violations),
         false if detection => run_detection(first..first + seeds, threads, violations),
+        false if volumes => run_volumes(first..first + seeds, threads, violations),
         false => run_seeds(first, seeds, threads, violations, &progress),
     };
     println!(
@@ -75,6 +80,7 @@ fn main() -> ExitCode {
             true => "--mistakes --seeds 1 --first",
             false if mirrors => "--mirrors --seeds 1 --first",
             false if detection => "--detection --seeds 1 --first",
+            false if volumes => "--volumes --seeds 1 --first",
             false => "--trace --seed",
         };
         println!("  replay: cargo run --release -p klamm-sim -- {options} {}", violation.seed);

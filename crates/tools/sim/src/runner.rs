@@ -95,6 +95,14 @@ pub fn run_detection(seeds: Range<u64>, threads: usize, violations_max: usize) -
     run_all(run_one, seeds, threads, violations_max, &|_| {})
 }
 
+/// Runs seeds of the world in which brokers get more than their volumes can write.
+pub fn run_volumes(seeds: Range<u64>, threads: usize, violations_max: usize) -> Totals {
+    let run_one = |seed| {
+        catch_unwind(|| crate::volumes::Run::new(seed).run()).map_err(|panic| violation(seed, &*panic))
+    };
+    run_all(run_one, seeds, threads, violations_max, &|_| {})
+}
+
 fn run_all(
     run_one: fn(u64) -> Result<Outcome, Violation>,
     seeds: Range<u64>,

@@ -1,6 +1,8 @@
 //! Runs a few seeds, and checks that a run depends only on its seed.
 
-use klamm_sim::{run_detection, run_mirrors, run_mistakes, run_rack_loss, run_seed, run_seeds, trace_of};
+use klamm_sim::{
+    run_detection, run_mirrors, run_mistakes, run_rack_loss, run_seed, run_seeds, run_volumes, trace_of,
+};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -59,6 +61,14 @@ fn slow_nodes_and_links_cause_no_fence_and_hide_no_fault() {
     let totals = run_detection(0..100, 2, 1);
     assert_eq!((totals.violations, totals.runs), (Vec::new(), 100));
     assert_eq!(run_detection(0..2, 1, 1), run_detection(0..2, 1, 1));
+}
+
+#[test]
+fn a_busy_volume_slows_its_producers_and_does_nothing_else() {
+    let totals = run_volumes(0..16, 2, 1);
+    assert_eq!((totals.violations, totals.runs), (Vec::new(), 16));
+    assert!(totals.acknowledged > 100_000, "the runs get somewhere");
+    assert_eq!(run_volumes(0..1, 1, 1), run_volumes(0..1, 1, 1));
 }
 
 #[cfg(debug_assertions)]

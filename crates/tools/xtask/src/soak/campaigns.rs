@@ -59,6 +59,12 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Simulation(&["--detection", "--seeds", "5000"]),
     },
     Campaign {
+        name: "volume-seeds",
+        what: "500 simulated clusters that get more than their volumes can write",
+        minutes: 1,
+        work: Work::Simulation(&["--volumes", "--seeds", "500"]),
+    },
+    Campaign {
         name: "mistake-seeds",
         what: "5,000 simulated sequences of operators' mistakes",
         minutes: 1,
