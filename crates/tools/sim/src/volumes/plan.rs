@@ -9,6 +9,8 @@ pub(super) const FAULT_AT: u64 = 23 * SECOND;
 /// The load goes on for a while after the longest fault.
 pub(super) const CALM_AT: u64 = 50 * SECOND;
 const STEP_BYTES_MIN: u64 = 768 * KIB;
+/// Three for the fsync of each thread of the flusher and the journal.
+const OPERATIONS_IN_FLIGHT: u64 = 75;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Load {
@@ -116,7 +118,7 @@ impl Plan {
     /// What an fsync takes on the slowest volume, behind the least that is in flight.
     pub(super) fn sync_us(&self) -> u64 {
         let in_flight_us = 2 * STEP_BYTES_MIN * SECOND * self.slower_by / self.spec.bytes_per_second;
-        in_flight_us.max(3 * self.spec.latency_us)
+        in_flight_us.max(OPERATIONS_IN_FLIGHT * SECOND / self.spec.iops).max(3 * self.spec.latency_us)
     }
 
     /// How far producers may be ahead of a volume.
