@@ -28,6 +28,17 @@ pub struct Backlog {
     pub bytes_max: u64,
     /// All bytes that have left the backlog so far.
     pub flushed_bytes: u64,
+    /// The volume hangs and is demoted. Its producers have to learn of their new leaders, so they do not wait.
+    pub is_abandoned: bool,
+}
+
+/// A response with records, as its follower sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct Fetched {
+    /// The follower is in the ISR, or that is below its minimum.
+    pub is_needed: bool,
+    /// Producers may wait for a follower that has come this far.
+    pub reaches_high_watermark: bool,
 }
 
 /// Who wants to append.
@@ -40,20 +51,34 @@ pub enum Writer<'a> {
 }
 
 impl Backlog {
-    /// Whether the bytes are within the producers' bound.
-    pub fn has_room(self, bytes: u64) -> bool {
-        self.fits(false, bytes)
+    /// Whether a writer must take its place in the [`Admission`], which `has_waiters` or not.
+    pub fn must_queue(self, writer: &Writer<'_>, bytes: u64, has_waiters: bool) -> bool {
+        match writer {
+            Writer::InSync => self.is_overrun(),
+            Writer::Producer(_) | Writer::CatchUp => has_waiters || !self.fits(false, bytes),
+        }
     }
 
-    /// Whether followers in the ISR must queue. One that catches up must then drop its response, and fetch it again in its
-    /// turn: it learns the size only on arrival, and thousands may get their first responses at once.
-    pub fn is_overrun(self) -> bool {
+    /// Whether a follower must drop a response, and fetch it again in its turn. It learns the size only on arrival, and
+    /// thousands may get their first responses at once.
+    pub fn drops(self, fetched: Fetched) -> bool {
+        !fetched.is_needed && self.is_overrun()
+    }
+
+    /// As what a follower pays for a response.
+    pub fn writer_of(self, fetched: Fetched) -> Writer<'static> {
+        let is_in_sync = fetched.is_needed || (fetched.reaches_high_watermark && !self.drops(fetched));
+        if is_in_sync { Writer::InSync } else { Writer::CatchUp }
+    }
+
+    fn is_overrun(self) -> bool {
         self.unwritten_bytes > self.bound(true)
     }
 
     /// A very large request counts as half of the bound, or it would never fit.
     fn fits(self, is_in_sync: bool, bytes: u64) -> bool {
-        self.unwritten_bytes + bytes.min(self.bytes_max / 2) <= self.bound(is_in_sync)
+        (self.is_abandoned && !is_in_sync)
+            || self.unwritten_bytes + bytes.min(self.bytes_max / 2) <= self.bound(is_in_sync)
     }
 
     fn bound(self, is_in_sync: bool) -> u64 {
@@ -118,11 +143,6 @@ impl<T> Admission<T> {
         let (bytes, item) = self.lanes.iter_mut().find_map(|lane| lane.pop(backlog))?;
         self.promised_bytes += bytes;
         Some(item)
-    }
-
-    /// The next writer, whatever the backlog.
-    pub fn pop_any(&mut self) -> Option<T> {
-        self.lanes.iter_mut().find_map(|lane| lane.waiting.pop()).map(|(_, item)| item)
     }
 
     fn observe(&mut self, backlog: Backlog) {

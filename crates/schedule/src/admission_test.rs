@@ -20,7 +20,8 @@ struct Volume {
 
 impl Volume {
     fn new(unwritten_bytes: u64, writers: &[(Who, u64)]) -> Self {
-        let backlog = Backlog { unwritten_bytes, bytes_max: BOUND, flushed_bytes: 1 << 40 };
+        let backlog =
+            Backlog { unwritten_bytes, bytes_max: BOUND, flushed_bytes: 1 << 40, is_abandoned: false };
         let mut volume =
             Self { admission: Admission::default(), backlog, now: Duration::ZERO, admitted: Vec::new() };
         writers.iter().for_each(|(who, bytes)| volume.push(*who, *bytes));
@@ -107,7 +108,19 @@ fn a_quiet_client_does_not_wait_for_an_excess_to_drain() {
 fn nothing_is_admitted_to_a_full_volume_that_stands_still() {
     let mut volume = Volume::new(2 * BOUND, &[(Who::InSync, MIB), (Who::Producer(0), MIB)]);
     assert_eq!(volume.admission.pop(Duration::from_secs(60), volume.backlog), None);
-    assert_eq!(std::iter::from_fn(|| volume.admission.pop_any()).count(), 2);
+    volume.backlog.is_abandoned = true;
+    let released: Vec<_> =
+        std::iter::from_fn(|| volume.admission.pop(Duration::ZERO, volume.backlog)).collect();
+    assert_eq!(released, [(Who::Producer(0), MIB)], "a follower that stays in the ISR keeps its bound");
+}
+
+#[test]
+fn a_returning_broker_that_lacks_little_of_each_log_drops_what_exceeds_the_bound() {
+    let fetched = Fetched { is_needed: false, reaches_high_watermark: true };
+    let [full, overrun] = [BOUND, 2 * BOUND].map(|bytes| Volume::new(bytes, &[]).backlog);
+    assert!(!full.drops(fetched) && matches!(full.writer_of(fetched), Writer::InSync));
+    assert!(overrun.drops(fetched) && matches!(overrun.writer_of(fetched), Writer::CatchUp));
+    assert!(!overrun.drops(Fetched { is_needed: true, ..fetched }));
 }
 
 #[test]

@@ -17,7 +17,7 @@ mod flush_order;
 mod throughput;
 mod topic_turns;
 
-pub use admission::{Admission, Backlog, Writer};
+pub use admission::{Admission, Backlog, Fetched, Writer};
 pub use fair_queue::{FairQueue, Flow, SharePath};
 pub use flush_order::{FlushOrder, Running, Urgency};
 pub use throughput::{Limits, Rating, Throughput};

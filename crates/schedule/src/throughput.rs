@@ -18,10 +18,8 @@ const IN_FLIGHT_MEAN: u32 = 4;
 const BACKLOG_BYTES_MIN: u64 = 8 << 20;
 /// One step covers what flushes through the journal leave unsynced in a segment.
 const STEP_BYTES_MIN: u64 = 768 << 10;
-/// A cached log is written back in pieces of at least the backlog's bound divided by this number, ...
-const WRITE_BACK_PART: u64 = 256;
-/// ... and of at least this size. With smaller ones, a volume would run out of IOPS before it runs out of bytes.
-const WRITE_BACK_BYTES_MIN: u64 = 256 << 10;
+/// With smaller writebacks of cached logs, a volume would run out of IOPS before it runs out of bytes.
+const WRITE_BACK_BYTES_MIN: u64 = 64 << 10;
 /// An fsync of a segment costs about this many operations of the volume, and this many bytes of the file system's own.
 const SYNC_OPERATIONS: u64 = 3;
 const SYNC_OVERHEAD_BYTES: u64 = 8 << 10;
@@ -58,9 +56,10 @@ impl Limits {
         self.gather_micros > 0 && self.journal_bytes < bytes && bytes < SMALL_SYNC_BYTES
     }
 
-    /// How much a cached log collects before its bytes count as unwritten, and are written back.
-    pub fn write_back_bytes(self) -> u64 {
-        (self.backlog_bytes / WRITE_BACK_PART).max(WRITE_BACK_BYTES_MIN)
+    /// How much each of so many busy cached logs collects before its bytes count as unwritten, and are written back.
+    pub fn write_back_bytes(self, logs: u64) -> u64 {
+        let logs = logs.max(BACKLOG_BYTES_MIN / WRITE_BACK_BYTES_MIN);
+        (self.backlog_bytes / logs).max(WRITE_BACK_BYTES_MIN)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
 use klamm_replica::FetchedRecords;
-use klamm_schedule::{Backlog, Writer};
+use klamm_schedule::{Fetched, Writer};
 
 use super::step_io::StepIo;
 use super::{PartitionHandle, PartitionTimers, State, WeakPartition};
@@ -34,17 +34,16 @@ impl Wake for TickOnTurn {
 impl PartitionHandle {
     /// Queues the follower for the bytes of a response. Returns whether it may append them.
     pub(super) fn admit_records(&self, state: &mut State, records: &FetchedRecords, io: &mut StepIo) -> bool {
-        if io.fetched.is_empty() {
-            return true;
-        }
-        // Producers may wait for a follower that has reached the high watermark.
-        let is_catching_up = records.end_offset < records.high_watermark && !self.is_needed();
-        io.is_acknowledged_unflushed |= is_catching_up;
-        let writer = if is_catching_up { Writer::CatchUp } else { Writer::InSync };
         let disk = self.shared.disks.current();
+        let Some(backlog) = disk.backlog().filter(|_| !io.fetched.is_empty()) else { return true };
+        let reaches_high_watermark = records.end_offset >= records.high_watermark;
+        let fetched = Fetched { is_needed: self.is_needed(), reaches_high_watermark };
+        let writer = backlog.writer_of(fetched);
+        let is_catching_up = matches!(writer, Writer::CatchUp);
+        io.is_acknowledged_unflushed |= is_catching_up;
         state.turn =
             disk.admit(writer, io.fetched.len() as u64).map(|turn| FetchTurn { turn, is_catching_up });
-        !(is_catching_up && disk.backlog().is_some_and(Backlog::is_overrun))
+        !backlog.drops(fetched)
     }
 
     /// Whether the next fetch must still wait for its turn.

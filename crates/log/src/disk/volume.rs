@@ -18,6 +18,8 @@ pub struct Volume {
     /// The bytes whose flush is requested and has not ended.
     unwritten_bytes: AtomicU64,
     flushed_bytes: AtomicU64,
+    /// How many cached logs have had appends lately.
+    pub(crate) busy_cached_logs: AtomicU64,
     /// The fields of [`Limits`].
     limits: [AtomicU64; 4],
 }
@@ -33,6 +35,7 @@ impl Volume {
             appended_bytes: AtomicU64::new(0),
             unwritten_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
+            busy_cached_logs: AtomicU64::new(0),
         }
     }
 
@@ -46,6 +49,7 @@ impl Volume {
             unwritten_bytes: self.unwritten_bytes.load(Ordering::Relaxed),
             bytes_max: self.limits().backlog_bytes,
             flushed_bytes: self.flushed_bytes.load(Ordering::Relaxed),
+            is_abandoned: false,
         }
     }
 
@@ -63,6 +67,10 @@ impl Volume {
         let [backlog_bytes, step_bytes, journal_bytes, gather_micros] =
             self.limits.each_ref().map(|limit| limit.load(Ordering::Relaxed));
         Limits { backlog_bytes, step_bytes, journal_bytes, gather_micros }
+    }
+
+    pub(crate) fn write_back_bytes(&self) -> u64 {
+        self.limits().write_back_bytes(self.busy_cached_logs.load(Ordering::Relaxed))
     }
 
     pub(crate) fn on_appended(&self, bytes: u64) {

@@ -137,7 +137,7 @@ impl FlushQueue {
     /// Must follow each append that gets no flush. The log's bytes then go to the disk in pieces of a useful size.
     pub fn write_back_if_due(&self, log: &Arc<Log>) {
         let volume = log.log_dir().volume();
-        if log.flush.backlog.new_bytes() >= volume.limits().write_back_bytes() {
+        if log.flush.backlog.new_bytes() >= volume.write_back_bytes() {
             log.flush.backlog.on_requested(volume);
             if log.flush.request_write_back() {
                 self.enqueue(Arc::clone(log), None);

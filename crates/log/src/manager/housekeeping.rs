@@ -2,6 +2,7 @@
 //! [`LogManager::tick_dir`] for each log directory.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use klamm_types::{Offset, Timestamp, TopicPartition};
 
@@ -18,6 +19,9 @@ use crate::producers::ForgottenProducers;
 /// How many bytes one run of retention reads to date segments. After an upgrade it may have to read terabytes, and
 /// the other periodic work must not wait for that.
 const RETENTION_READ_BYTES_MAX: u64 = 256 << 20;
+
+/// For how long after an append a cached log gets a share of what the volume leaves to the kernel.
+const BUSY_MS: i64 = 10_000;
 
 /// What the periodic work has deleted from a log.
 #[derive(Clone, Debug)]
@@ -112,6 +116,9 @@ impl LogManager {
         if dir.check().is_ok() {
             managed.dir.doubt_room();
             let logs = self.logs_in(&managed.dir);
+            let is_busy_cached = |log: &&Arc<Log>| !log.is_idle(now, BUSY_MS) && log.config().write_caching;
+            let count = logs.iter().filter(is_busy_cached).count() as u64;
+            dir.volume().busy_cached_logs.store(count, Ordering::Relaxed);
             for log in &logs {
                 log.active_segment().recent.clear_if_old(now);
                 self.schedule_disk_work(managed.flusher.queue(), log, checkpoints, now);

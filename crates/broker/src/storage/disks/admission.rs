@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use klamm_schedule::{Admission, Backlog, Writer};
+use klamm_schedule::{Admission, Backlog, Flow, Writer};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -23,29 +23,29 @@ pub(super) struct DiskQueue {
 }
 
 impl Disk {
-    /// `None` if nobody may be held up. The writers of a demoted disk that hangs have to learn of their new leaders.
+    /// `None` if the directory could not be opened.
     pub(crate) fn backlog(&self) -> Option<Backlog> {
         let backlog = self.volume.get()?.backlog();
         let health = self.health();
-        (!(health.is_hung() && health.is_demoted()))
-            .then(|| Backlog { bytes_max: backlog.bytes_max.min(self.backlog_limit), ..backlog })
+        let is_abandoned = health.is_hung() && health.is_demoted();
+        Some(Backlog { bytes_max: backlog.bytes_max.min(self.backlog_limit), is_abandoned, ..backlog })
     }
 
     /// How full the disk's backlog is, if a producer would have to queue for these bytes.
     pub fn pressure(&self, bytes: u64) -> Option<f64> {
-        let backlog = self.backlog()?;
-        (self.queue.has_waiters.load(Ordering::Relaxed) || !backlog.has_room(bytes))
+        let backlog = self.backlog().filter(|backlog| !backlog.is_abandoned)?;
+        self.must_queue(backlog, &Writer::Producer(&mut Flow::default()), bytes)
             .then(|| backlog.unwritten_bytes as f64 / backlog.bytes_max as f64)
+    }
+
+    fn must_queue(&self, backlog: Backlog, writer: &Writer<'_>, bytes: u64) -> bool {
+        backlog.must_queue(writer, bytes, self.queue.has_waiters.load(Ordering::Relaxed))
     }
 
     /// The turn that a writer of these bytes must wait for; `None` if it may go on at once.
     pub fn admit(&self, writer: Writer<'_>, bytes: u64) -> Option<DiskTurn> {
         let backlog = self.backlog()?;
-        let must_queue = match writer {
-            Writer::InSync => backlog.is_overrun(),
-            Writer::Producer(_) | Writer::CatchUp => self.pressure(bytes).is_some(),
-        };
-        if !must_queue {
+        if !self.must_queue(backlog, &writer, bytes) {
             if let Writer::Producer(flow) = writer {
                 flow.on_served_at_once();
             }
@@ -74,10 +74,7 @@ impl Disk {
         let now = self.volume.get().map_or(Duration::ZERO, |volume| volume.now());
         let mut waiting = self.queue.waiting.lock();
         let backlog = self.backlog();
-        let next = || match backlog {
-            Some(backlog) => waiting.pop(now, backlog),
-            None => waiting.pop_any(),
-        };
+        let next = || waiting.pop(now, backlog?);
         // A writer may have gone meanwhile.
         std::iter::from_fn(next).for_each(|turn| _ = turn.send(()));
         self.queue.has_waiters.store(!waiting.is_empty(), Ordering::Relaxed);

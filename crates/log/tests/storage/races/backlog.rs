@@ -158,7 +158,7 @@ fn a_cached_log_is_written_back_without_a_sync() {
     let flusher = Flusher::start("flush", 2, log.log_dir(), None).unwrap();
     let syncs = disk.fs.calls(Operation::SyncData);
     let written = || log.log_dir().volume().backlog().flushed_bytes;
-    append(&log, large_batch(100_000)).unwrap();
+    append(&log, large_batch(50_000)).unwrap();
     flusher.queue().write_back_if_due(&log);
     assert_eq!((unwritten_bytes(&log), written()), (0, 0), "so little is left to the kernel");
     burst(&log);

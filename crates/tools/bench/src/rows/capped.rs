@@ -76,7 +76,7 @@ pub(super) fn remove_if_unavailable(options: &Options, rows: &mut Vec<&Row>) -> 
 }
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str, case: Case) -> anyhow::Result<()> {
-    let CappedOptions { volume_rate, volume_iops, volume_fs } = &run.options.capped;
+    let CappedOptions { volume_rate, volume_iops, volume_fs, .. } = &run.options.capped;
     run.report.disk = format!("{} volumes of {volume_rate} MiB/s and {volume_iops} IOPS", volume_fs.name());
     println!("\n{row}: {}\n", run.report.disk);
     match case {

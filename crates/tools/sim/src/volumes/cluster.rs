@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use klamm_replica::{DiskHealth, DiskMonitor};
-use klamm_schedule::{Admission, Backlog, Flow, Rating, Writer};
+use klamm_schedule::{Admission, Backlog, Fetched, Flow, Rating, Writer};
 
 use super::device::{MIB, MILLI, SECOND};
 use super::plan::{CALM_AT, Load, Plan};
@@ -140,18 +140,14 @@ impl Broker {
         }
     }
 
-    /// `None` if no writer may be held up.
-    fn backlog(&self) -> Option<Backlog> {
-        (!(self.health.is_hung() && self.health.is_demoted())).then(|| self.storage.backlog())
+    fn backlog(&self) -> Backlog {
+        Backlog { is_abandoned: self.health.is_hung() && self.health.is_demoted(), ..self.storage.backlog() }
     }
 
     /// Returns whether the writer may go on at once. Otherwise it is queued.
     fn admit(&mut self, writer: Writer<'_>, bytes: u64, waiter: Waiter) -> bool {
-        let Some(backlog) = self.backlog() else { return true };
-        let must_queue = match writer {
-            Writer::InSync => backlog.is_overrun(),
-            Writer::Producer(_) | Writer::CatchUp => !self.admission.is_empty() || !backlog.has_room(bytes),
-        };
+        let backlog = self.backlog();
+        let must_queue = backlog.must_queue(&writer, bytes, !self.admission.is_empty());
         if must_queue {
             self.catch_ups_waiting += usize::from(matches!(writer, Writer::CatchUp));
             self.admission.push(backlog, writer, bytes, waiter);
@@ -359,11 +355,16 @@ impl Cluster {
         follower.is_fetching = false;
         let bytes = end.saturating_sub(broker.storage.logs[index].end);
         if bytes > 0 && replica != partition.leader {
-            let is_catching_up = end < partition.high_watermark && follower.is_out_of_sync;
-            let writer = if is_catching_up { Writer::CatchUp } else { Writer::InSync };
+            let backlog = broker.backlog();
+            let fetched = Fetched {
+                is_needed: !follower.is_out_of_sync,
+                reaches_high_watermark: end >= partition.high_watermark,
+            };
+            let writer = backlog.writer_of(fetched);
+            let is_catching_up = matches!(writer, Writer::CatchUp);
             let waiter = Waiter::Follower { partition: index, replica, is_catching_up };
             follower.awaits_turn = !broker.admit(writer, bytes, waiter);
-            if !(is_catching_up && broker.backlog().is_some_and(Backlog::is_overrun)) {
+            if !backlog.drops(fetched) {
                 broker.storage.append(
                     self.events.now_us(),
                     index,
@@ -382,10 +383,7 @@ impl Cluster {
         let time = Duration::from_micros(self.events.now_us());
         let broker = &mut self.brokers[index];
         let backlog = broker.backlog();
-        let next = || match backlog {
-            Some(backlog) => broker.admission.pop(time, backlog),
-            None => broker.admission.pop_any(),
-        };
+        let next = || broker.admission.pop(time, backlog);
         for waiter in std::iter::from_fn(next).collect::<Vec<_>>() {
             match waiter {
                 Waiter::Producer { connection } => self.produce(index, connection),

@@ -120,6 +120,8 @@ pub(super) struct Storage {
     deferred_until: Option<u64>,
     busy_threads: usize,
     appended_bytes: u64,
+    /// The logs that have had appends.
+    busy_logs: u64,
     unwritten_bytes: u64,
     flushed_bytes: u64,
     /// When each call in progress began, and how long those since the last sample took.
@@ -147,6 +149,7 @@ impl Storage {
             deferred_until: None,
             busy_threads: 0,
             appended_bytes: 0,
+            busy_logs: 0,
             unwritten_bytes: 0,
             flushed_bytes: 0,
             call_starts: Vec::new(),
@@ -158,11 +161,13 @@ impl Storage {
 
     pub(super) fn backlog(&self) -> Backlog {
         let Self { unwritten_bytes, flushed_bytes, .. } = *self;
-        Backlog { unwritten_bytes, bytes_max: self.limits.backlog_bytes, flushed_bytes }
+        Backlog { unwritten_bytes, bytes_max: self.limits.backlog_bytes, flushed_bytes, is_abandoned: false }
     }
 
     pub(super) fn append(&mut self, now: u64, index: usize, bytes: u64, is_awaited: bool) {
+        let logs = self.busy_logs;
         let log = &mut self.logs[index];
+        self.busy_logs += u64::from(log.end == 0);
         if log.cleaned == log.end {
             log.dirty_since = now;
         }
@@ -170,7 +175,7 @@ impl Storage {
         log.new_bytes += bytes;
         log.is_awaited = is_awaited;
         self.appended_bytes += bytes;
-        if log.is_cached && log.new_bytes < self.limits.write_back_bytes() {
+        if log.is_cached && log.new_bytes < self.limits.write_back_bytes(logs) {
             return;
         }
         log.counted_bytes += log.new_bytes;

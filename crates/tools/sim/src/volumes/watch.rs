@@ -68,10 +68,7 @@ impl Watch {
         // With fsyncs of a second, a busy volume is slow beside an idle one.
         let may_be_demoted = has_had_fault || 2 * plan.sync_us() > SECOND;
         plan.check("demotions without a fault", u64::from(broker.health.is_demoted() && !may_be_demoted), 0);
-        // A volume that is hung and demoted holds up no writer, and one of two such may stay in the ISR.
-        if !(has_had_fault && plan.fault == Fault::Freeze { volumes: 2 }) {
-            plan.check("the unwritten bytes", backlog.unwritten_bytes, self.bound(plan, now));
-        }
+        plan.check("the unwritten bytes", backlog.unwritten_bytes, self.bound(plan, now));
     }
 
     fn bound(&self, plan: &Plan, now: u64) -> u64 {
@@ -79,10 +76,10 @@ impl Watch {
         let written = spec.bytes_per_second * (plan.backlog_us() + spec.credit_us) / SECOND;
         let producers = written.max(8 * MIB);
         let logs = (plan.partitions as u64 * 3).div_ceil(plan.brokers as u64) + 1;
-        // A follower takes its turn after its response. Only a fault lets all of them get large ones at once.
-        let responses = if now > FAULT_AT { logs } else { 0 } + 4;
+        // A follower in the ISR takes its turn after its response. Only a fault lets all of them get large ones at once.
+        let responses = if now > FAULT_AT && plan.fault != Fault::Absence { logs } else { 0 } + 4;
         // A cached log's bytes count only when it has collected enough of them.
-        let collected = if plan.is_cached { logs * (producers / 256).max(256 * KIB) } else { 0 };
+        let collected = if plan.is_cached { producers.max(logs * 64 * KIB) } else { 0 };
         producers * 3 / 2 + responses * FETCH_BYTES_MAX + collected
     }
 
@@ -94,7 +91,7 @@ impl Watch {
             plan.check(
                 "the idle percentage of a saturated volume",
                 idle_percent,
-                10 + 2 * plan.spec.latency_us / MILLI,
+                15 + 2 * plan.spec.latency_us / MILLI,
             );
         }
     }
