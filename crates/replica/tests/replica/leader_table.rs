@@ -453,8 +453,8 @@ fn a_follower_that_disconnects_is_waited_for_only_if_it_may_be_in_sync() {
 #[test]
 fn a_follower_about_to_join_is_waited_for() {
     let mut solo = waiting_for_broker_4();
-    assert_eq!(solo.replica.next_wakeup(Timestamp(0)), Some(Timestamp(11_001)));
-    solo.now += 10_001;
+    assert_eq!(solo.replica.next_wakeup(Timestamp(0)), Some(Timestamp(2_000)));
+    solo.now += 1_000;
     assert_eq!(solo.step(Event::Tick)[0], advances(1), "broker 4 has had its chance");
 }
 
