@@ -28,7 +28,8 @@ pub struct Backlog {
     pub bytes_max: u64,
     /// All bytes that have left the backlog so far.
     pub flushed_bytes: u64,
-    /// The volume hangs and is demoted. Its producers have to learn of their new leaders, so they do not wait.
+    /// The volume hangs and is demoted. The bound then has room for the producers in the queue, so that they learn of
+    /// their new leaders.
     pub is_abandoned: bool,
 }
 
@@ -77,12 +78,15 @@ impl Backlog {
 
     /// A very large request counts as half of the bound, or it would never fit.
     fn fits(self, is_in_sync: bool, bytes: u64) -> bool {
-        (self.is_abandoned && !is_in_sync)
-            || self.unwritten_bytes + bytes.min(self.bytes_max / 2) <= self.bound(is_in_sync)
+        self.unwritten_bytes + bytes.min(self.bytes_max / 2) <= self.bound(is_in_sync)
     }
 
     fn bound(self, is_in_sync: bool) -> u64 {
-        if is_in_sync { self.bytes_max + self.bytes_max / 2 } else { self.bytes_max }
+        match (is_in_sync, self.is_abandoned) {
+            (true, _) => self.bytes_max + self.bytes_max / 2,
+            (false, true) => 3 * self.bytes_max,
+            (false, false) => self.bytes_max,
+        }
     }
 }
 

@@ -112,6 +112,11 @@ fn nothing_is_admitted_to_a_full_volume_that_stands_still() {
     let released: Vec<_> =
         std::iter::from_fn(|| volume.admission.pop(Duration::ZERO, volume.backlog)).collect();
     assert_eq!(released, [(Who::Producer(0), MIB)], "a follower that stays in the ISR keeps its bound");
+    volume.backlog.unwritten_bytes = 3 * BOUND;
+    assert!(
+        volume.backlog.must_queue(&Writer::Producer(&mut Flow::default()), MIB, false),
+        "it may still lead"
+    );
 }
 
 #[test]

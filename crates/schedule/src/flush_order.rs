@@ -63,8 +63,17 @@ impl<K: Clone + Eq + Hash, T> FlushOrder<K, T> {
         class.waiting.push(topic, item);
     }
 
-    pub fn waiting(&self, urgency: Urgency) -> usize {
+    fn waiting(&self, urgency: Urgency) -> usize {
         self.class(urgency).waiting.len()
+    }
+
+    /// The waiting flushes, without the chores, in any order.
+    pub fn flushes(&self) -> impl Iterator<Item = &T> {
+        self.class(Urgency::Awaited).waiting.iter().chain(self.class(Urgency::Unawaited).waiting.iter())
+    }
+
+    pub fn has_flushes(&self) -> bool {
+        self.waiting(Urgency::Awaited) + self.waiting(Urgency::Unawaited) > 0
     }
 
     pub fn drop_chores(&mut self) {
@@ -96,6 +105,21 @@ impl<K: Clone + Eq + Hash, T> FlushOrder<K, T> {
         }
         self.served = self.served.max(before);
         Some((item, Running { urgency, bytes }))
+    }
+
+    /// The flushes that share the next sync of the journal, which has an order of its own: about one step, so that a
+    /// quiet producer does not wait for a burst of small batches.
+    pub fn pop_group(&mut self, step_bytes: u64, size_of: impl Fn(&T) -> u64) -> Vec<T> {
+        let mut group = Vec::new();
+        let mut bytes = 0;
+        while bytes < step_bytes
+            && let Some((item, running)) = self.pop(Duration::ZERO, u32::MAX.into(), &size_of)
+        {
+            self.on_done(running);
+            bytes += size_of(&item);
+            group.push(item);
+        }
+        group
     }
 
     pub fn on_done(&mut self, Running { urgency, bytes }: Running) {
@@ -175,6 +199,18 @@ mod tests {
         (0..10).for_each(|topic| order.push(Urgency::Awaited, topic, Urgency::Awaited));
         assert_eq!(begin_all(&mut order, Duration::ZERO, 100).len(), 10);
         assert_eq!(order.waiting(Urgency::Unawaited), 98);
+    }
+
+    #[test]
+    fn a_quiet_producer_is_in_the_journals_next_group() {
+        let mut order = FlushOrder::default();
+        (0..2_000).for_each(|_| order.push(Urgency::Unawaited, 0, 128 << 10));
+        (0..2_000).for_each(|_| order.push(Urgency::Awaited, 1, 16 << 10));
+        assert!((STEP..STEP + (128 << 10)).contains(&order.pop_group(STEP, |bytes| *bytes).iter().sum()));
+        order.push(Urgency::Awaited, 2, 100);
+        assert!(order.pop_group(STEP, |bytes| *bytes).contains(&100));
+        order.pop_group(u64::MAX, |bytes| *bytes);
+        assert!(!order.has_flushes());
     }
 
     #[test]

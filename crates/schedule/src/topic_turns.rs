@@ -23,6 +23,10 @@ impl<K: Clone + Eq + Hash, T> TopicTurns<K, T> {
         self.len
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.items.values().flatten()
+    }
+
     pub(crate) fn push(&mut self, topic: K, item: T) {
         let items = self.items.entry(topic).or_insert_with_key(|topic| {
             self.turns.push_back(topic.clone());

@@ -170,15 +170,13 @@ async fn catch_up_behind_blocked_flushes(write_caching: &str) {
     for number in behind.clone() {
         on(1, number).append(batch(&[&value]), &options(Acks::All)).done().await.unwrap();
     }
-    let started = tokio::time::Instant::now();
     relay.heal();
     let sent = &cluster.nodes[&1].manager.metrics().replication_bytes_out;
     until("each has got a response", || (sent.get() >= 42_000_000).then_some(())).await;
     cluster.append(1, Acks::Leader, &["after the responses"]).await.unwrap();
     until("the ISR is served", || (on(2, 0).log().log_end_offset() == Offset(2)).then_some(())).await;
     let appended = behind.clone().filter(|number| on(2, *number).log().log_end_offset() == Offset(1)).count();
-    let have_permits_expired = started.elapsed() >= Duration::from_secs(5);
-    assert!(appended == 34 || have_permits_expired, "{appended} MB in a window of 32 MiB");
+    assert_eq!(appended, 11, "with the two that block the threads, they exceed the bound of 12 MiB");
 
     drop(unblock);
     for number in behind {

@@ -34,7 +34,8 @@ impl Disks for ReplicaManager {
     fn admit(&self, frame: &bytes::Bytes, flow: &mut Flow) -> Option<DiskTurn> {
         let bytes = frame.len() as u64;
         let disks = self.log_dirs().disks();
-        let is_decided = disks.len() == 1 || disks.iter().all(|disk| disk.pressure(bytes).is_none());
+        let is_decided = matches!(disks, [disk] if !disk.health().is_hung())
+            || disks.iter().all(|disk| disk.pressure(bytes).is_none());
         let own = if is_decided { None } else { disks_of(self, frame) };
         let pressure = |disk: &Disk| disk.pressure(bytes).unwrap_or(-1.0);
         let fullest =
@@ -43,7 +44,7 @@ impl Disks for ReplicaManager {
     }
 }
 
-/// The disks of the partitions in a request; `None` if it cannot be decoded.
+/// The disks of the partitions in a request that this broker leads; `None` if it cannot be decoded.
 fn disks_of(replicas: &ReplicaManager, frame: &bytes::Bytes) -> Option<Vec<Arc<Disk>>> {
     let mut reader = Reader::shared(frame, Budget::new(DECODED_BYTES_MAX, Budget::REQUEST_ELEMENTS_MAX));
     let version = RequestHead::decode(&mut reader).ok()?.version;
@@ -57,7 +58,12 @@ fn disks_of(replicas: &ReplicaManager, frame: &bytes::Bytes) -> Option<Vec<Arc<D
         };
         let partitions =
             data.partition_data.iter().map(|data| replicas.partition(topic.id, PartitionId(data.index)));
-        disks.extend(partitions.flatten().map(|partition| partition.disk()));
+        disks.extend(
+            partitions
+                .flatten()
+                .filter(|partition| partition.role().is_leader)
+                .map(|partition| partition.disk()),
+        );
     }
     Some(disks)
 }

@@ -172,7 +172,7 @@ impl FlushQueue {
         let is_small = task == Task::Flush && log.flusher().journal_range().is_some();
         let wake = if let Some(mut state) = is_small.then(|| queue.lock()).filter(|state| state.uses_journal)
         {
-            state.small_flushes.push(log);
+            state.small_flushes.push(urgency_of(&log, task), log.partition().topic.clone(), log);
             &queue.0.wake_journal
         } else {
             queue.push(log, task);
@@ -184,11 +184,7 @@ impl FlushQueue {
     }
 
     fn push(&self, log: Arc<Log>, task: Task) {
-        let urgency = match task {
-            Task::Flush if log.is_awaited() => Urgency::Awaited,
-            Task::Flush | Task::WriteBack => Urgency::Unawaited,
-            Task::Checkpoint | Task::Release | Task::Summarize => Urgency::Background,
-        };
+        let urgency = urgency_of(&log, task);
         let topic = log.partition().topic.clone();
         let job = Job { unsynced_bytes: log.unsynced_bytes(), log, task };
         self.lock().order.push(urgency, topic, job);
@@ -245,7 +241,7 @@ impl FlushQueue {
         }
     }
 
-    /// The loop of the journal's thread: takes all waiting flushes that are small enough for the journal, and
+    /// The loop of the journal's thread: takes waiting flushes that are small enough for the journal, and
     /// flushes them together.
     fn run_journal(&self, journal: &Arc<Journal>) {
         let mut group = GroupFlush::new(Arc::clone(journal));
@@ -267,7 +263,7 @@ impl FlushQueue {
             if left_over.is_full {
                 let mut state = self.lock();
                 state.uses_journal = false;
-                let waiting = std::mem::take(&mut state.small_flushes);
+                let waiting = state.small_flushes.pop_group(u64::MAX, |_| 0);
                 drop(state);
                 self.flush_directly(waiting.into_iter());
                 // After an error the journal stays full, and the next flush tries again.
@@ -280,10 +276,10 @@ impl FlushQueue {
         }
     }
 
-    /// All waiting small flushes; `None` when there are none left and the flusher stops.
+    /// The next group of small flushes; `None` when there are none left and the flusher stops.
     fn next_small_flushes(&self, burst: &mut Burst) -> Option<Vec<Arc<Log>>> {
         let mut state = self.lock();
-        let idle = |state: &mut State<Log>| state.small_flushes.is_empty() && !state.journal_stopping;
+        let idle = |state: &mut State<Log>| !state.small_flushes.has_flushes() && !state.journal_stopping;
         if idle(&mut state) {
             self.0.wake_journal.wait_while(&mut state, idle);
             if let Some(expected) = burst.after_idle_time() {
@@ -292,14 +288,18 @@ impl FlushQueue {
         }
         state.order.on_journal_flush(self.0.volume.now());
         state.journal_turns += 1;
-        state.uses_journal = !state.small_flushes.is_empty();
-        state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
+        state.uses_journal = state.small_flushes.has_flushes();
+        let step_bytes = self.0.volume.limits().step_bytes;
+        state
+            .uses_journal
+            .then(|| state.small_flushes.pop_group(step_bytes, |log| log.flush.backlog.counted_bytes()))
     }
 
     fn wait_for_burst(&self, state: &mut MutexGuard<'_, State<Log>>, expected: Expected) {
         let end = now() + expected.within;
-        let arrived =
-            |state: &State<Log>| state.small_flushes.iter().map(|log| log.flush.new_batches()).sum::<u64>();
+        let arrived = |state: &State<Log>| {
+            state.small_flushes.flushes().map(|log| log.flush.new_batches()).sum::<u64>()
+        };
         while arrived(state) < expected.batches && now() < end {
             self.0.wake_journal.wait_for(state, BURST_CHECK_INTERVAL);
         }
@@ -331,8 +331,10 @@ impl FlushQueue {
     /// This never blocks for long.
     pub fn progress(&self) -> [Option<u64>; 2] {
         let Some(state) = self.0.state.try_lock_for(SOON) else { return [Some(u64::MAX); 2] };
-        let has_work = state.order.waiting(Urgency::Awaited) + state.order.waiting(Urgency::Unawaited) > 0;
-        [(!state.small_flushes.is_empty()).then_some(state.journal_turns), has_work.then_some(state.turns)]
+        [
+            state.small_flushes.has_flushes().then_some(state.journal_turns),
+            state.order.has_flushes().then_some(state.turns),
+        ]
     }
 
     fn run(&self) {
@@ -430,6 +432,14 @@ impl FlushQueue {
 #[expect(clippy::disallowed_methods, reason = "pauses of the threads")]
 fn now() -> Instant {
     Instant::now()
+}
+
+fn urgency_of(log: &Log, task: Task) -> Urgency {
+    match task {
+        Task::Flush if log.is_awaited() => Urgency::Awaited,
+        Task::Flush | Task::WriteBack => Urgency::Unawaited,
+        Task::Checkpoint | Task::Release | Task::Summarize => Urgency::Background,
+    }
 }
 
 fn are_log_starts_due(state: &mut State<Log>) -> bool {

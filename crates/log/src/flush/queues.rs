@@ -29,7 +29,7 @@ pub(super) struct State<L> {
     pub(super) order: FlushOrder<TopicName, Job<L>>,
     /// Requested flushes that are small enough for the journal, the file through which many logs share one
     /// sync.
-    pub(super) small_flushes: Vec<Arc<L>>,
+    pub(super) small_flushes: FlushOrder<TopicName, Arc<L>>,
     /// How often the journal's thread, and any other thread, has taken work.
     pub(super) journal_turns: u64,
     pub(super) turns: u64,
@@ -78,7 +78,7 @@ impl<L> Queues<L> {
     pub(super) fn new(volume: Arc<Volume>) -> Self {
         let state = State {
             order: FlushOrder::default(),
-            small_flushes: Vec::new(),
+            small_flushes: FlushOrder::default(),
             journal_turns: 0,
             turns: 0,
             uses_journal: false,

@@ -87,7 +87,6 @@ impl Run {
         let mut times: Vec<_> = loaded.map(|(_, took)| *took).collect();
         times.sort_unstable();
         let p99 = times.get(times.len() * 99 / 100).copied().unwrap_or(u64::MAX);
-        // The journal writes one frame at a time, in the order of arrival.
         let limit = (500 * MILLI).max(5 * plan.sync_us()).max(30 * plan.spec.latency_us);
         plan.check("the quiet producer's p99", p99, limit);
         let fault_end = FAULT_AT + plan.fault_us;

@@ -33,7 +33,7 @@ impl Disk {
 
     /// How full the disk's backlog is, if a producer would have to queue for these bytes.
     pub fn pressure(&self, bytes: u64) -> Option<f64> {
-        let backlog = self.backlog().filter(|backlog| !backlog.is_abandoned)?;
+        let backlog = self.backlog()?;
         self.must_queue(backlog, &Writer::Producer(&mut Flow::default()), bytes)
             .then(|| backlog.unwritten_bytes as f64 / backlog.bytes_max as f64)
     }

@@ -371,7 +371,7 @@ impl Cluster {
                     bytes,
                     partition.is_awaited && !is_catching_up,
                 );
-                broker.caught_up_bytes += if is_catching_up { bytes } else { 0 };
+                broker.caught_up_bytes += if fetched.is_needed { 0 } else { bytes };
             }
         }
         let awaits_turn = follower.awaits_turn;

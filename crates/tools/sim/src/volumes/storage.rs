@@ -1,6 +1,6 @@
 //! The logs of one broker, with the flusher's threads, the journal and the page cache. An offset counts bytes.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klamm_log::JournalLimits;
@@ -81,7 +81,7 @@ pub(super) struct Call {
 
 #[derive(Debug, Default)]
 struct Journal {
-    waiting: VecDeque<usize>,
+    waiting: FlushOrder<usize, usize>,
     is_writing: bool,
     used_bytes: u64,
     logs: BTreeSet<usize>,
@@ -297,7 +297,10 @@ impl Storage {
     fn enqueue(&mut self, index: usize) {
         self.logs[index].is_in_flusher = true;
         match self.logs[index].requested {
-            Some(Task::Flush) if self.fits_journal(index) => self.journal.waiting.push_back(index),
+            Some(Task::Flush) if self.fits_journal(index) => {
+                let urgency = if self.logs[index].is_awaited { Urgency::Awaited } else { Urgency::Unawaited };
+                self.journal.waiting.push(urgency, self.logs[index].topic, index);
+            }
             Some(task) => self.push(index, task),
             None => self.logs[index].is_in_flusher = false,
         }
@@ -325,10 +328,9 @@ impl Storage {
     fn run_journal(&mut self, now: u64) {
         let frame_bytes_max = JournalLimits::default().file_bytes_max / 8;
         let (mut ends, mut bytes) = (Vec::new(), 0);
-        while !self.journal.is_writing
-            && bytes < frame_bytes_max
-            && let Some(index) = self.journal.waiting.pop_front()
-        {
+        let step_bytes =
+            if self.journal.is_writing { 0 } else { self.limits.step_bytes.min(frame_bytes_max) };
+        for index in self.journal.waiting.pop_group(step_bytes, |index| self.logs[*index].counted_bytes) {
             if self.logs[index].is_locked || !self.fits_journal(index) {
                 self.push(index, Task::Flush);
                 continue;
@@ -339,6 +341,9 @@ impl Storage {
             bytes += log.end - log.flushed;
             ends.push((index, log.end));
             self.journal.logs.insert(index);
+        }
+        if ends.is_empty() && step_bytes > 0 && self.journal.waiting.has_flushes() {
+            return self.run_journal(now);
         }
         if !ends.is_empty() {
             self.journal.is_writing = true;

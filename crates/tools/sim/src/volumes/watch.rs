@@ -80,7 +80,9 @@ impl Watch {
         let responses = if now > FAULT_AT && plan.fault != Fault::Absence { logs } else { 0 } + 4;
         // A cached log's bytes count only when it has collected enough of them.
         let collected = if plan.is_cached { producers.max(logs * 64 * KIB) } else { 0 };
-        producers * 3 / 2 + responses * FETCH_BYTES_MAX + collected
+        // A hung volume admits more, so that its producers learn of their new leaders.
+        let halves = if now > FAULT_AT && plan.is_frozen(self.broker) { 6 } else { 3 };
+        producers * halves / 2 + responses * FETCH_BYTES_MAX + collected
     }
 
     pub(super) fn check_use(&self, plan: &Plan) {

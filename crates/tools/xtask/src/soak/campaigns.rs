@@ -37,7 +37,7 @@ pub(crate) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "bursts",
         what: "bursts with acks=1 above the cap of the volumes cause no failover and no loss",
-        minutes: 5,
+        minutes: 4,
         work: Work::Tests(with_nodes(&["bursts_do_no_harm", "a_volume_caps", "a_volume_that_cannot"])),
     },
     Campaign {
