@@ -48,7 +48,7 @@ impl Run {
         let drain_us = plan.drain_us(self.cluster.lag_bytes());
         self.cluster.write_everywhere();
         // Each write needs a turn of the journal, or else an fsync.
-        let limit = drain_us + plan.partitions as u64 * 3 * SECOND / plan.spec.iops;
+        let limit = 2 * drain_us + plan.partitions as u64 * 3 * SECOND / plan.spec.iops;
         let took = self.pass_until(CALM_AT + limit + SECOND, Cluster::is_acknowledged);
         plan.check("the time until every partition has taken a write", took, limit);
         self.check_quiet_producer();

@@ -18,7 +18,7 @@ const COMMIT_BYTES: u64 = 8 * KIB;
 /// A checkpoint also syncs an index and the directory.
 const CHECKPOINT_SYNCS: u8 = 2;
 /// The kernel writes pages that have been dirty for this long.
-const DIRTY_EXPIRY: u64 = 30 * SECOND;
+pub(super) const DIRTY_EXPIRY: u64 = 30 * SECOND;
 
 #[derive(Debug, Default)]
 pub(super) struct Log {

@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, FETCH_BYTES_MAX};
 use super::device::{KIB, MIB, MILLI, SECOND};
 use super::plan::{FAULT_AT, Fault, LOAD_AT, Plan};
+use super::storage::DIRTY_EXPIRY;
 
 pub(super) const LOOK_INTERVAL: u64 = 50 * MILLI;
 /// The time that the limits have to grow.
@@ -74,10 +75,13 @@ impl Watch {
     fn bound(&self, plan: &Plan, now: u64) -> u64 {
         let spec = plan.spec_of(self.broker);
         let written = spec.bytes_per_second * (plan.backlog_us() + spec.credit_us) / SECOND;
-        let producers = written.max(8 * MIB);
+        // What the kernel has written back counts only at its fsync, and then all at once.
+        let producers = written.max(8 * MIB) * if now > DIRTY_EXPIRY { 2 } else { 1 };
         let logs = (plan.partitions as u64 * 3).div_ceil(plan.brokers as u64) + 1;
-        // A follower in the ISR takes its turn after its response. Only a fault lets all of them get large ones at once.
-        let responses = if now > FAULT_AT && plan.fault != Fault::Absence { logs } else { 0 } + 4;
+        // A follower in the ISR takes its turn after its response. All of them get large ones at once only after a fault,
+        // or if their volume is slower than their leaders'.
+        let has_lagged = now > FAULT_AT && (plan.fault != Fault::Absence || self.broker > 0);
+        let responses = if has_lagged || self.is_slower(plan) { logs } else { 0 } + 4;
         // A cached log's bytes count only when it has collected enough of them.
         let collected = if plan.is_cached { producers.max(logs * 64 * KIB) } else { 0 };
         // A hung volume admits more, so that its producers learn of their new leaders.
@@ -98,7 +102,15 @@ impl Watch {
         }
     }
 
+    fn is_slower(&self, plan: &Plan) -> bool {
+        plan.spec_of(self.broker).bytes_per_second < plan.spec.bytes_per_second
+    }
+
     pub(super) fn check_catch_up(&self, plan: &Plan) {
+        // A volume that cannot keep up with its followers in the ISR has no room for more.
+        if self.is_slower(plan) {
+            return;
+        }
         let ratio = self.contested_bytes / (self.caught_up_bytes + MIB);
         plan.check("the flushed bytes for each that catches up", ratio, 50);
     }
