@@ -42,6 +42,11 @@ pub fn store_setting(name: &str) -> Option<(&str, &'static Setting)> {
     Table::Server.find(rest).filter(|_| is_of_store && is_lowercase).map(|setting| (listener, setting))
 }
 
+/// The broker setting of this name, which may have a listener's prefix if it is one of a keystore or truststore.
+pub fn server_setting(name: &str) -> Option<&'static Setting> {
+    store_setting(name).map(|(_, setting)| setting).or_else(|| Table::Server.find(name))
+}
+
 /// Validates a value for one broker, or for all of them.
 ///
 /// # Errors

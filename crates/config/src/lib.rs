@@ -30,7 +30,9 @@ mod text;
 mod value;
 
 pub use connection_limits::ConnectionLimits;
-pub use dynamic::{DynamicError, check_dynamic_server, check_group, check_topic, store_setting};
+pub use dynamic::{
+    DynamicError, check_dynamic_server, check_group, check_topic, server_setting, store_setting,
+};
 pub use group::{MEMBER_LOCKS_SETTING, check_group_settings, effective_group_value, resolve_group};
 pub use key::{FromValue, Key};
 pub use offset_reset::OffsetReset;

@@ -4,7 +4,7 @@
 //! and every restore drops the stubs, since it keeps only the keys that it knows there. So a stub never
 //! reaches the metadata of a running cluster.
 
-use klamm_config::{Setting, Table, store_setting};
+use klamm_config::{Setting, server_setting};
 use klamm_metadata::{ConfigResource, MetadataDelta, MetadataImage, MetadataRecord, ReplayError};
 
 const USER_STUB: &str = "omitted/user/";
@@ -79,8 +79,7 @@ fn stub(resource: &ConfigResource, position: usize, key: &str) -> Option<String>
 
 /// A broker setting that this release does not know counts as a password, as in Kafka.
 fn is_password(key: &str) -> bool {
-    let of_listener = store_setting(key).map(|(_, setting)| setting);
-    of_listener.or_else(|| Table::Server.find(key)).is_none_or(Setting::is_sensitive)
+    server_setting(key).is_none_or(Setting::is_sensitive)
 }
 
 #[cfg(test)]

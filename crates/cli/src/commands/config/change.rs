@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use klamm_client::{Admin, ClientError, ConfigOperation, ConfigResource, loss};
 use klamm_config::units::plain_value;
+use klamm_config::{Setting, server_setting};
 use serde::Serialize;
 
 use super::resource::rejected;
@@ -164,7 +165,15 @@ impl<'a> ChangeRow<'a> {
             ConfigOperation::Append(value) => ("append", Some(value)),
             ConfigOperation::Subtract(value) => ("subtract", Some(value)),
         };
-        Self { resource, name, operation, value: value.map(String::as_str), done }
+        // The output of a script ends up in logs.
+        let is_secret = server_setting(name).is_some_and(Setting::is_sensitive);
+        Self {
+            resource,
+            name,
+            operation,
+            value: value.map(|value| if is_secret { "(hidden)" } else { value }),
+            done,
+        }
     }
 
     /// Prints the changes that were made, or would be.
@@ -204,6 +213,18 @@ fn past(operation: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_is_not_printed() {
+        let changes = ["listener.name.tls.ssl.keystore.key=PEM", "ssl.key.password=PEM", "retention.ms=5"];
+        let changes = changes.map(|text| operation(text).unwrap());
+        for format in [Format::Json, Format::Table] {
+            let mut out = Vec::new();
+            ChangeRow::print(&mut out, format, "broker/1", &changes, false).unwrap();
+            let out = String::from_utf8(out).unwrap();
+            assert!(!out.contains("PEM") && out.contains('5'), "{out}");
+        }
+    }
 
     #[test]
     fn operations_are_read() {
