@@ -34,16 +34,20 @@ pub(crate) struct Leader {
     deletions: PendingDeletions,
     /// The end of the records that may have been acknowledged with `acks=1`, also by earlier leaders.
     acknowledged_end_offset: Offset,
+    /// The leader from which this replica has copied all those records, until it acknowledges more itself.
+    source: Option<BrokerId>,
     /// Set while the registration has a transfer.
     drain: Option<Box<Drain>>,
 }
 
 impl Leader {
     /// Starts a leader epoch. `previous` is this replica's state as leader of an earlier epoch, provided that
-    /// it knows of no other leader since: the appends its clients wait for are then still in its log.
+    /// it knows of no other leader since: the appends its clients wait for are then still in its log. `source` is the
+    /// leader that it has followed until now.
     pub(crate) fn elected(
         registration: &Registration,
         previous: Option<Self>,
+        source: Option<BrokerId>,
         partition: &mut Partition,
         step: &mut Step<'_>,
     ) -> Self {
@@ -56,6 +60,9 @@ impl Leader {
         // wrong epoch.
         partition.log.epochs.assign(entry.epoch, entry.start_offset);
         step.push(Effect::RecordEpochStart(entry));
+        let source = previous.as_ref().map_or(source, |leader| leader.source);
+        let acknowledged_end_offset =
+            previous.as_ref().map_or(epoch_start_offset, |leader| leader.acknowledged_end_offset);
         let (acks, deletions, drain) =
             previous.map_or_else(Default::default, |leader| (leader.acks, leader.deletions, leader.drain));
         let isr = IsrState::Committed(registration.in_sync_replicas.clone());
@@ -69,7 +76,8 @@ impl Leader {
             reconsider_at: None,
             acks,
             deletions,
-            acknowledged_end_offset: epoch_start_offset,
+            acknowledged_end_offset,
+            source,
             drain,
         };
         leader.adopt_replicas(registration, partition.broker, step.now);

@@ -260,15 +260,16 @@ impl Replica {
     }
 
     fn lead(&mut self, registration: &Registration, step: &mut Step<'_>) {
-        let previous = match std::mem::replace(&mut self.role, Role::Unassigned) {
-            Role::Leader(leader) => Some(*leader),
+        let (previous, source) = match std::mem::replace(&mut self.role, Role::Unassigned) {
+            Role::Leader(leader) => (Some(*leader), None),
             Role::Follower(follower) => {
+                let source = follower.leader;
                 follower.stop(step);
-                None
+                (None, source)
             }
-            Role::Unassigned | Role::Failed => None,
+            Role::Unassigned | Role::Failed => (None, None),
         };
-        let leader = Leader::elected(registration, previous, &mut self.partition, step);
+        let leader = Leader::elected(registration, previous, source, &mut self.partition, step);
         self.role = Role::Leader(Box::new(leader));
     }
 

@@ -144,7 +144,8 @@ impl PartitionHandle {
             return;
         }
         if is_new_role {
-            tracing::debug!(partition = %self.partition, role = ?new, "role changed");
+            let Role { leader, leader_epoch, in_sync_replicas: isr, is_failed, .. } = &new;
+            tracing::debug!(partition = %self.partition, ?leader, %leader_epoch, ?isr, is_failed, "role changed");
         }
         self.count_isr_change(&old, &new);
         self.role.store(std::sync::Arc::new(new));

@@ -34,7 +34,7 @@ impl Disks for ReplicaManager {
     fn admit(&self, frame: &bytes::Bytes, flow: &mut Flow) -> Option<DiskTurn> {
         let bytes = frame.len() as u64;
         let disks = self.log_dirs().disks();
-        let is_decided = matches!(disks, [disk] if !disk.health().is_hung())
+        let is_decided = matches!(disks, [disk] if !disk.health().is_demoted())
             || disks.iter().all(|disk| disk.pressure(bytes).is_none());
         let own = if is_decided { None } else { disks_of(self, frame) };
         let pressure = |disk: &Disk| disk.pressure(bytes).unwrap_or(-1.0);

@@ -90,6 +90,7 @@ impl Leader {
     pub(crate) fn on_acknowledged_early(&mut self, end_offset: Offset) {
         assert!(self.drain.is_none(), "planned-change-loses-nothing: acks=1 during a transfer");
         self.acknowledged_end_offset.advance_to(end_offset);
+        self.source = None;
     }
 
     /// Whether the replica, if it may be elected, has all records that were acknowledged with `acks=1`. They need not
@@ -97,6 +98,7 @@ impl Leader {
     pub(crate) fn is_drained_to(&self, broker: BrokerId, partition: &Partition) -> bool {
         let fetched = self.followers.get(broker).and_then(|progress| progress.fetched());
         broker == partition.broker
+            || Some(broker) == self.source
             || self.acknowledged_end_offset <= partition.log.high_watermark
             || fetched.is_some_and(|fetched| fetched.log_end_offset >= self.acknowledged_end_offset)
     }
@@ -111,12 +113,19 @@ impl Leader {
             *broker != partition.broker && state.is_some_and(|state| !state.fenced && !state.shutting_down)
         };
         let has_other = || self.isr.committed().iter().any(|broker| can_lead(broker) && is_drained(broker));
-        let is_electing = transfer.successor.as_ref().is_none_or(is_drained)
+        let replicas = &partition.registration.as_ref()?.replicas;
+        let is_fenced = |broker: &BrokerId| partition.brokers.get(*broker).is_none_or(|state| state.fenced);
+        // If all brokers stop at once, there is no successor. Each follower that still fetches can stay eligible.
+        let may_resign = || {
+            waited_ms >= SUCCESSOR_WAIT_MS
+                || replicas.iter().all(|broker| is_fenced(broker) || is_drained(broker))
+        };
+        let is_electing = transfer.successor.as_ref().map_or_else(may_resign, is_drained)
             || transfer.leaves_isr && waited_ms >= SUCCESSOR_WAIT_MS && has_other();
         if !is_electing && waited_ms < if transfer.leaves_isr { DRAIN_MAX_MS } else { SUCCESSOR_WAIT_MS } {
             return None;
         }
-        let drained = partition.registration.as_ref()?.replicas.iter().copied().filter(is_drained).collect();
+        let drained = replicas.iter().copied().filter(is_drained).collect();
         let drain = self.drain.as_mut()?;
         drain.is_electing = is_electing;
         drain.holds_until = drain.holds_until.min(now.plus_millis(ELECTION_WAIT_MS));

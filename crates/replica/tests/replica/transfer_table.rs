@@ -82,7 +82,29 @@ fn records_of_an_earlier_leader_may_have_been_acknowledged() {
     solo.step(image(registration(1, &[1, 2, 3], 1, 1)));
     solo.fetch(2, 4, 0);
     solo.fetch(3, 5, 0);
-    assert_eq!(drained(&begin(&mut solo, None, true)), [1, 3]);
+    begin(&mut solo, None, true);
+    assert_eq!(drained(&wake(&mut solo).1), [1, 3]);
+}
+
+#[test]
+fn the_previous_leader_has_the_records_that_came_from_it() {
+    for (writes, expected) in [(0, vec![1, 2]), (1, vec![1])] {
+        let mut solo = Solo::following(log(0, 3, 5, &[(0, 0)]));
+        solo.step(image(registration(1, &[1], 6, 6)));
+        (0..writes).for_each(|id| drop(write(&mut solo, id)));
+        let transfer = Some(LeaderTransfer { successor: None, leaves_isr: true });
+        solo.step(image(Registration { transfer, ..registration(1, &[1], 6, 7) }));
+        assert_eq!(drained(&wake(&mut solo).1), expected);
+    }
+}
+
+#[test]
+fn a_leader_without_a_successor_lets_its_followers_fetch_before_it_resigns() {
+    let mut solo = Solo::leading(&[1, 2, 3]);
+    write(&mut solo, 1);
+    assert_eq!(begin(&mut solo, None, true), []);
+    assert_eq!(fetch_unflushed(&mut solo, 2).len(), 1, "only the response");
+    assert_eq!(drained(&fetch_unflushed(&mut solo, 3)), [1, 2, 3]);
 }
 
 #[test]
@@ -91,7 +113,8 @@ fn a_record_that_the_broker_acknowledges_early_counts() {
     solo.step(image(registration(1, &[1, 2, 3], 1, 1)));
     solo.append(1, 1);
     solo.step(Event::AcknowledgedEarly(Offset(1)));
-    assert_eq!(drained(&begin(&mut solo, None, true)), [1]);
+    begin(&mut solo, None, true);
+    assert_eq!(drained(&wake(&mut solo).1), [1]);
 }
 
 #[test]
