@@ -84,6 +84,7 @@ fn is_password(key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use klamm_config::Table;
     use klamm_metadata::{ClusterStateKey, Timeline};
     use klamm_types::BrokerId;
 
