@@ -49,7 +49,7 @@ impl Run {
         self.cluster.write_everywhere();
         // Each write needs a turn of the journal, or else an fsync.
         let limit = 2 * drain_us + plan.partitions as u64 * 3 * SECOND / plan.spec.iops;
-        let took = self.pass_until(CALM_AT + limit + SECOND, Cluster::is_acknowledged);
+        let took = self.pass_until(CALM_AT + 10 * limit, Cluster::is_acknowledged);
         plan.check("the time until every partition has taken a write", took, limit);
         self.check_quiet_producer();
         let limit = PROBATION + 3 * limit;
