@@ -89,7 +89,8 @@ impl Name {
 
     /// Returns when the running lookup began, or `None` if the last result is fresh.
     fn look_up_if_due(self: &Arc<Self>) -> Option<Instant> {
-        let (mut is_due, mut since) = (false, None);
+        let mut is_due = false;
+        let mut since = None;
         self.state.send_if_modified(|state| {
             let is_fresh = state.last.as_ref().is_some_and(|last| last.at.elapsed() < FRESH);
             is_due = state.running_since.is_none() && !is_fresh;

@@ -26,8 +26,10 @@ fn address(last: u8, port: u16) -> SocketAddr {
 
 impl Dns {
     fn new(delay: Duration, response: Response) -> Self {
-        let (response, lookups) = (Arc::new(Mutex::new((delay, response))), Arc::new(Mutex::new(0)));
-        let (next, count) = (Arc::clone(&response), Arc::clone(&lookups));
+        let response = Arc::new(Mutex::new((delay, response)));
+        let lookups = Arc::new(Mutex::new(0));
+        let next = Arc::clone(&response);
+        let count = Arc::clone(&lookups);
         let resolver = Resolver::new(move |lookup| {
             *count.lock() += 1;
             let (delay, response) = *next.lock();

@@ -197,7 +197,8 @@ mod tests {
     fn saturate(throughput: &mut Throughput, mib_per_second: u64, latency_ms: u64, millis: u64) -> Duration {
         let end = throughput.changed_at + Duration::from_millis(millis);
         loop {
-            let (begun, bytes) = (throughput.changed_at, 2 * throughput.limits().step_bytes);
+            let begun = throughput.changed_at;
+            let bytes = 2 * throughput.limits().step_bytes;
             let transfer = Duration::from_secs_f64(bytes as f64 / (mib_per_second * MIB) as f64);
             let took = transfer.max(Duration::from_millis(latency_ms));
             throughput.on_begun(begun);

@@ -126,7 +126,8 @@ impl ReplicationControl<'_> {
         let planned_move = planner_flags.planned_move.filter(|_| target.is_reassigning());
         builder.target =
             PartitionRegistration { planner_flags: PlannerFlags { planned_move, ..planner_flags }, ..target };
-        let (old, target) = (located.registration, &mut builder.target);
+        let old = located.registration;
+        let target = &mut builder.target;
         if (&target.replicas, &target.removing) != (&old.replicas, &old.removing) {
             target.transfer = None;
         }

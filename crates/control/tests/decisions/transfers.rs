@@ -65,7 +65,8 @@ fn a_leader_stops_only_after_it_has_drained() {
 fn the_successors_of_a_broker_are_spread() {
     let mut cluster = Cluster::new(3);
     cluster.finalize();
-    let (partitions, replication_factor) = (Some(30), Some(3));
+    let partitions = Some(30);
+    let replication_factor = Some(3);
     cluster
         .create(NewTopic { name: "t".to_owned(), partitions, replication_factor, ..NewTopic::default() })
         .unwrap();

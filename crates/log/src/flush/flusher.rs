@@ -390,7 +390,8 @@ impl FlushQueue {
                 self.wake_if_ready(&state);
                 MutexGuard::unlocked(&mut state, || succeeds(journal.dir(), || journal.reclaim(frames)));
             }
-            let (time, step_bytes) = (self.0.volume.now(), self.0.volume.limits().step_bytes);
+            let time = self.0.volume.now();
+            let step_bytes = self.0.volume.limits().step_bytes;
             // A log grows while it is in the queue.
             let size_of = |job: &Job<Log>| job.unsynced_bytes.max(job.log.flush.backlog.counted_bytes());
             if let Some(next) = state.order.pop(time, step_bytes, size_of) {

@@ -44,7 +44,8 @@ impl PeerNames {
 
     /// Never completes.
     async fn refresh(self, resolver: Resolver, peers: impl Fn() -> Vec<NodeAddress>) {
-        let (mut turn, mut had_trouble) = (0, false);
+        let mut turn = 0;
+        let mut had_trouble = false;
         loop {
             let hosts: BTreeSet<_> = peers().into_iter().map(|peer| peer.host).collect();
             let count = NAMES_PER_ROUND.min(hosts.len());
@@ -92,7 +93,8 @@ mod tests {
     async fn all_names_take_turns_and_two_slow_rounds_raise_the_alarm() {
         let delay = Arc::new(Mutex::new(Duration::from_secs(3)));
         let asked = Arc::new(Mutex::new(String::new()));
-        let (next, hosts) = (Arc::clone(&delay), Arc::clone(&asked));
+        let next = Arc::clone(&delay);
+        let hosts = Arc::clone(&asked);
         let resolver = Resolver::new(move |lookup| {
             hosts.lock().push_str(lookup.host());
             let delay = *next.lock();

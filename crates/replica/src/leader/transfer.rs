@@ -63,7 +63,8 @@ impl Leader {
                 }));
             }
             Some(drain) if !is_wanted || step.now >= drain.holds_until => {
-                let (leader, leader_epoch) = (partition.leader(), partition.leader_epoch());
+                let leader = partition.leader();
+                let leader_epoch = partition.leader_epoch();
                 drain.reject_held(AppendError::NotLeader { leader, leader_epoch }, step);
                 self.drain.take_if(|_| !is_wanted);
             }

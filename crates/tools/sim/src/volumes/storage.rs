@@ -317,7 +317,8 @@ impl Storage {
     }
 
     fn fits_journal(&self, index: usize) -> bool {
-        let (log, limits) = (&self.logs[index], JournalLimits::default());
+        let log = &self.logs[index];
+        let limits = JournalLimits::default();
         let shift = index as u64 * (limits.unsynced_bytes_max * 618 / 1_000);
         let stretch = |position| (position + shift) / limits.unsynced_bytes_max;
         log.end - log.flushed <= limits.flush_bytes_max.min(self.limits.journal_bytes)
@@ -327,7 +328,8 @@ impl Storage {
 
     fn run_journal(&mut self, now: u64) {
         let frame_bytes_max = JournalLimits::default().file_bytes_max / 8;
-        let (mut ends, mut bytes) = (Vec::new(), 0);
+        let mut ends = Vec::new();
+        let mut bytes = 0;
         let step_bytes =
             if self.journal.is_writing { 0 } else { self.limits.step_bytes.min(frame_bytes_max) };
         for index in self.journal.waiting.pop_group(step_bytes, |index| self.logs[*index].counted_bytes) {

@@ -37,8 +37,11 @@ impl Watch {
     }
 
     pub(super) fn look(&mut self, cluster: &Cluster) {
-        let (plan, now, broker) = (&cluster.plan, cluster.events.now_us(), &cluster.brokers[self.broker]);
-        let (storage, backlog) = (&broker.storage, broker.storage.backlog());
+        let plan = &cluster.plan;
+        let now = cluster.events.now_us();
+        let broker = &cluster.brokers[self.broker];
+        let storage = &broker.storage;
+        let backlog = broker.storage.backlog();
         let counters = Counters {
             used_us: storage.device.used_us,
             flushed_bytes: backlog.flushed_bytes,
