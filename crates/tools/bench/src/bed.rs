@@ -69,7 +69,7 @@ pub(crate) struct BedSpec<'a> {
     pub(crate) slow_disks: &'a [PathBuf],
     /// If set, each node has a volume of its own with this file system, instead of `data_disks`.
     pub(crate) volumes: Option<FileSystem>,
-    /// What Klamm is told about these volumes.
+    /// The throughput and IOPS in the nodes' `klamm.disk.*` settings.
     pub(crate) stated_cap: Option<Cap>,
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct CappedOptions {
     /// The writes that a volume completes per second
     #[arg(long, value_name = "N", default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(1..))]
     volume_iops: u32,
-    /// Tell Klamm both figures, in `klamm.disk.bytes.per.second` and `klamm.disk.iops`
+    /// Set `klamm.disk.bytes.per.second` and `klamm.disk.iops` to these two values
     #[arg(long)]
     pub(super) volume_stated: bool,
     /// The file system of the volumes: ext4 or xfs
