@@ -64,8 +64,8 @@ pub struct IsrProposal {
     pub partition_epoch: PartitionEpoch,
     /// The set, in the order of broker ids.
     pub members: Vec<IsrMember>,
-    /// Empty, unless the leader asks for the election of its transfer. Then these replicas, the leader among them, have
-    /// all records that were acknowledged with `acks=1`.
+    /// Empty, unless the leader asks for the election of its transfer or, without one, clears the ELR. Then these
+    /// replicas, the leader among them, have all records that were acknowledged with `acks=1`.
     pub drained: Vec<BrokerId>,
 }
 

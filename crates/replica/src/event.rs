@@ -263,7 +263,7 @@ pub enum Event {
     /// The log rejected the append before writing (sequence, size, ...). The caller responds to the client.
     AppendDropped { id: AppendId },
     /// The caller has acknowledged the records before this offset, although they are not committed. It may do so only
-    /// while the replica leads and [no transfer](crate::Replica::is_transferring) is under way.
+    /// while the replica [allows that](crate::Replica::may_acknowledge_early).
     AcknowledgedEarly(Offset),
     /// The log accepted the records of a fetch response.
     AppendedAsFollower {

@@ -39,6 +39,8 @@ pub enum IsrChange {
     ConfirmRecovery,
     /// The set stays the same. The leader has drained, and asks for the election of its successor.
     Transfer,
+    /// The set stays the same. No replica outside it may be elected, because it lacks records with `acks=1`.
+    ClearElr,
 }
 
 /// The state of a proposal's delivery.

@@ -1,5 +1,6 @@
 //! The leader role: appends records, tracks followers, advances the high watermark.
 
+mod early_acks;
 mod in_sync;
 mod progress;
 mod transfer;
@@ -15,6 +16,7 @@ use crate::event::{Acks, AppendId, AppendRequest, DeletionRequest, FollowerFetch
 use crate::isr::{Delivery, IsrState};
 use crate::partition::{LogOperation, Partition, Step};
 use crate::registration::Registration;
+use early_acks::EarlyAcks;
 use transfer::Drain;
 
 pub use progress::{Fetched, FollowerProgress};
@@ -32,10 +34,7 @@ pub(crate) struct Leader {
     reconsider_at: Option<Timestamp>,
     pub(crate) acks: PendingAcks,
     deletions: PendingDeletions,
-    /// The end of the records that may have been acknowledged with `acks=1`, also by earlier leaders.
-    acknowledged_end_offset: Offset,
-    /// The leader from which this replica has copied all those records, until it acknowledges more itself.
-    source: Option<BrokerId>,
+    early: EarlyAcks,
     /// Set while the registration has a transfer.
     drain: Option<Box<Drain>>,
 }
@@ -60,11 +59,10 @@ impl Leader {
         // wrong epoch.
         partition.log.epochs.assign(entry.epoch, entry.start_offset);
         step.push(Effect::RecordEpochStart(entry));
-        let source = previous.as_ref().map_or(source, |leader| leader.source);
-        let acknowledged_end_offset =
-            previous.as_ref().map_or(epoch_start_offset, |leader| leader.acknowledged_end_offset);
-        let (acks, deletions, drain) =
-            previous.map_or_else(Default::default, |leader| (leader.acks, leader.deletions, leader.drain));
+        let (early, (acks, deletions, drain)) = match previous {
+            Some(leader) => (leader.early, (leader.acks, leader.deletions, leader.drain)),
+            None => (EarlyAcks::inherited(epoch_start_offset, source), Default::default()),
+        };
         let isr = IsrState::Committed(registration.in_sync_replicas.clone());
         // Positions that followers reported in an earlier epoch do not count.
         let followers = BrokerMap::new();
@@ -76,8 +74,7 @@ impl Leader {
             reconsider_at: None,
             acks,
             deletions,
-            acknowledged_end_offset,
-            source,
+            early,
             drain,
         };
         leader.adopt_replicas(registration, partition.broker, step.now);
@@ -118,7 +115,7 @@ impl Leader {
         if let Some(drain) = &mut self.drain {
             drain.reject_held(append.before_append(), step);
         }
-        while let Some(id) = self.acks.pop_any() {
+        while let Some(id) = self.acks.pop_any().or_else(|| self.early.deferred.pop_any()) {
             step.push(Effect::CompleteAppend { id, outcome: Err(append) });
         }
         while let Some(id) = self.deletions.pop_any() {
@@ -167,13 +164,9 @@ impl Leader {
             step.push(Effect::AdvanceLogEnd(records.end));
             partition.request_flush(step);
         }
-        if request.acks == Acks::Leader {
-            self.on_acknowledged_early(records.end);
-        }
         match request.acks {
-            Acks::None | Acks::Leader => {
-                step.push(acknowledgement(request.id, records.start, partition));
-            }
+            Acks::None => step.push(acknowledgement(request.id, records.start, partition)),
+            Acks::Leader => self.acknowledge_early(request, records, partition, step),
             Acks::All => self.acks.defer(request.id, records, request.deadline),
         }
         self.maybe_advance_high_watermark(partition, step);
@@ -243,8 +236,10 @@ impl Leader {
     }
 
     pub(crate) fn on_tick(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
-        while let Some(id) = self.acks.pop_expired(step.now) {
-            step.push(Effect::CompleteAppend { id, outcome: Err(AppendError::TimedOut) });
+        for acks in [&mut self.acks, &mut self.early.deferred] {
+            while let Some(id) = acks.pop_expired(step.now) {
+                step.push(Effect::CompleteAppend { id, outcome: Err(AppendError::TimedOut) });
+            }
         }
         while let Some(id) = self.deletions.pop_expired(step.now) {
             step.push(Effect::CompleteDeletion { id, outcome: Err(DeletionError::TimedOut) });
@@ -277,10 +272,9 @@ impl Leader {
         });
         let lag = lag.min();
         let drain = self.drain.as_ref().and_then(|drain| drain.next_wakeup(ticked_at));
-        [retry, self.reconsider_at, lag, drain, self.acks.next_deadline(), self.deletions.next_deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        let deadlines =
+            [self.acks.next_deadline(), self.early.deferred.next_deadline(), self.deletions.next_deadline()];
+        [retry, self.reconsider_at, lag, drain].into_iter().chain(deadlines).flatten().min()
     }
 
     /// Advances the high watermark to the lowest end offset of all replicas that are, may be, or are about to

@@ -142,6 +142,7 @@ impl Partition {
         registration.recovery = LeaderRecovery::Recovered;
         // The leader is still the same, so the controller has cancelled the transfer.
         registration.transfer.take_if(|_| change == IsrChange::Transfer);
+        registration.has_elr &= change != IsrChange::ClearElr;
     }
 
     pub(crate) fn fetch_bounds(&self, offset: Offset) -> FetchBounds {

@@ -21,6 +21,8 @@ pub struct Registration {
     pub leader: Option<BrokerId>,
     /// The *committed* in-sync set; a subset of `replicas`.
     pub in_sync_replicas: BTreeSet<BrokerId>,
+    /// Whether replicas outside the in-sync set are eligible to lead, and the controller can clear that set.
+    pub has_elr: bool,
     /// Increases with every new leader.
     pub leader_epoch: LeaderEpoch,
     /// Increases with every change of this registration.

@@ -167,6 +167,7 @@ mod tests {
             replicas: vec![BrokerId(1)],
             leader: None,
             in_sync_replicas: BTreeSet::new(),
+            has_elr: false,
             leader_epoch: LeaderEpoch(epoch),
             partition_epoch: PartitionEpoch(epoch),
             recovery: LeaderRecovery::Recovered,

@@ -38,7 +38,7 @@ impl HeldAck {
         partition.lease_for(Acks::Leader).0 == Acks::Leader
             && partition.enter().is_ok_and(|mut state| {
                 let leads = partition.check_leads(self.epoch).is_ok()
-                    && !state.replica.is_transferring()
+                    && state.replica.may_acknowledge_early()
                     && state.successor_epoch <= self.epoch;
                 if leads {
                     partition.run_event(&mut state, Event::AcknowledgedEarly(self.end));

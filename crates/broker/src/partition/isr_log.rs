@@ -96,6 +96,7 @@ mod tests {
             replicas: replicas.iter().copied().map(BrokerId).collect(),
             leader: Some(BrokerId(1)),
             in_sync_replicas: [BrokerId(1)].into(),
+            has_elr: false,
             leader_epoch: LeaderEpoch(1),
             partition_epoch: PartitionEpoch(1),
             recovery: LeaderRecovery::Recovered,

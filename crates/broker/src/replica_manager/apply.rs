@@ -160,7 +160,7 @@ impl ReplicaManager {
         drop(hosted);
         for (key, replica) in gone {
             if let Hosted::Online(partition) = replica {
-                partition.close(image.topics.partition(key.0, key.1).map(|new| registration(new)));
+                partition.close(image.topics.partition(key.0, key.1).map(|new| registration(new, image)));
             }
         }
     }
@@ -172,7 +172,7 @@ impl ReplicaManager {
         let hosted = self.hosted.write().remove(&key);
         let is_halted = matches!(&hosted, Some(Hosted::Online(partition)) if partition.role().is_halted);
         if let Some(Hosted::Online(partition)) = hosted {
-            partition.close(image.topics.partition(key.0, key.1).map(|new| registration(new)));
+            partition.close(image.topics.partition(key.0, key.1).map(|new| registration(new, image)));
         }
         let partition = TopicPartition::new(deleted.name.clone(), deleted.partition);
         let is_its = |log: &Arc<Log>| log.topic_id().is_none_or(|id| id == deleted.topic);
@@ -343,7 +343,7 @@ impl ReplicaManager {
         {
             self.store_watch.needed.notify_one();
         }
-        partition.on_image(config, registration(new), broker_states(key, new, image));
+        partition.on_image(config, registration(new, image), broker_states(key, new, image));
     }
 }
 
@@ -369,11 +369,12 @@ fn is_reduction(node: BrokerId, old: &PartitionRegistration, new: &PartitionRegi
     was_replica(&node) && new.isr.iter().all(was_replica)
 }
 
-fn registration(from: &PartitionRegistration) -> Registration {
+fn registration(from: &PartitionRegistration, image: &MetadataImage) -> Registration {
     Registration {
         replicas: from.replicas.clone(),
         leader: from.leader,
         in_sync_replicas: from.isr.iter().copied().collect(),
+        has_elr: !from.elr.is_empty() && image.features.is_finalized_for_0_7(),
         leader_epoch: from.leader_epoch,
         partition_epoch: from.partition_epoch,
         recovery: match from.recovery {

@@ -10,6 +10,7 @@ use klamm_types::{
 use crate::decision::draft::Draft;
 use crate::partitions::replication_control::{LeaderEligibility, Located, is_unfenced};
 use crate::partitions::settings::min_insync_replicas;
+use crate::partitions::transfer::undrained;
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 
 /// The proposals of one broker, for partitions that it leads.
@@ -33,8 +34,8 @@ pub struct IsrProposal {
     pub isr: Vec<IsrMember>,
     /// `Recovered` confirms the log of an uncleanly elected leader.
     pub recovery: LeaderRecovery,
-    /// If not empty, the leader asks for the election of its transfer, and `isr` is ignored. These replicas have all
-    /// records that were acknowledged with `acks=1`.
+    /// If not empty, `isr` is ignored, and only these replicas have all records that were acknowledged with `acks=1`.
+    /// The leader then asks for the election of its transfer or, without one, that the others leave the ELR.
     pub drained: Vec<BrokerId>,
 }
 
@@ -197,6 +198,9 @@ impl ReplicationControl<'_> {
         let record = if proposal.drained.is_empty() {
             builder.target.isr = proposal.isr.iter().map(|member| member.broker).collect();
             builder.target.recovery = proposal.recovery;
+            builder.build()
+        } else if registration.transfer.is_none() {
+            builder.lossy = undrained(registration, &proposal.drained);
             builder.build()
         } else {
             builder.target.transfer = None;

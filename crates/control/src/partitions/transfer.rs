@@ -8,7 +8,7 @@
 //!
 //! After a resignation, only the leader and the drained replicas are eligible (`planned-change-loses-nothing`).
 
-use klamm_metadata::MetadataRecord;
+use klamm_metadata::{MetadataRecord, PartitionRegistration};
 use klamm_types::{BrokerId, LeaderTransfer};
 
 use crate::ReplicationControl;
@@ -44,8 +44,12 @@ impl ReplicationControl<'_> {
         }
         let mut builder = builder();
         builder.target.isr.clear();
-        builder.lossy =
-            old.replicas.iter().copied().filter(|id| *id != leader && !drained.contains(id)).collect();
+        builder.lossy = undrained(old, drained);
         builder.build()
     }
+}
+
+pub(super) fn undrained(partition: &PartitionRegistration, drained: &[BrokerId]) -> Vec<BrokerId> {
+    let lacks_records = |id: &BrokerId| partition.leader != Some(*id) && !drained.contains(id);
+    partition.replicas.iter().copied().filter(lacks_records).collect()
 }

@@ -104,6 +104,18 @@ fn a_last_leader_stays_the_only_choice_if_no_other_replica_has_its_records() {
 }
 
 #[test]
+fn a_leader_that_has_cleared_the_elr_stays_the_only_choice_after_a_stop_without_approval() {
+    let mut cluster = cluster(2);
+    assert!(stop(&mut cluster, 2) && stop(&mut cluster, 3));
+    assert_eq!(drain(&mut cluster, &[1]), (Some(1), vec![1], vec![], vec![3]));
+    cluster.fence(1);
+    cluster.start(3);
+    assert_eq!(cluster.partition("t", 0).leader, None);
+    cluster.start(1);
+    assert_eq!(cluster.partition("t", 0).leader, Some(b(1)));
+}
+
+#[test]
 fn a_leader_without_rivals_stops_without_a_drain() {
     let mut cluster = cluster(1);
     assert!(stop(&mut cluster, 2) && stop(&mut cluster, 3) && stop(&mut cluster, 1));

@@ -442,8 +442,8 @@ pub struct IsrProposal {
     pub isr: ::prost::alloc::vec::Vec<IsrMember>,
     #[prost(enumeration = "super::super::metadata::v1::LeaderRecovery", tag = "6")]
     pub recovery: i32,
-    /// If not empty, the leader asks for the election of its transfer, and `isr` is ignored. These replicas, the leader
-    /// among them, have all records that were acknowledged with `acks=1`.
+    /// If not empty, `isr` is ignored, and only these replicas have all records that were acknowledged with `acks=1`.
+    /// The leader then asks for the election of its transfer or, without one, that the others leave the ELR.
     #[prost(int32, repeated, tag = "7")]
     pub drained: ::prost::alloc::vec::Vec<i32>,
 }

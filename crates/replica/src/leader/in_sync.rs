@@ -111,6 +111,11 @@ impl Leader {
             return;
         }
         let committed = self.isr.committed();
+        if self.drain.is_none() && self.must_clear_elr(partition) {
+            let members = committed.iter().copied().collect();
+            self.propose_with(IsrChange::ClearElr, (members, vec![partition.broker]), partition, step);
+            return;
+        }
         let joins = |(broker, progress): &(&BrokerId, &FollowerProgress)| {
             !committed.contains(broker) && self.wants_to_join(**broker, progress, partition, step.now)
         };
@@ -276,6 +281,7 @@ impl Leader {
                 step.push(Effect::CompleteAppend { id, outcome });
             }
         }
+        self.release_early_acks(partition, step);
         self.maybe_propose(partition, step);
         self.complete_deletions(partition, step);
     }

@@ -10,7 +10,7 @@
 //! leader. Until the metadata shows that end, the election may still happen, so nothing is acknowledged with `acks=1`.
 //! If the controller does not respond in time, such appends are treated like those with `acks=all`.
 
-use klamm_types::{BrokerId, Offset, Timestamp};
+use klamm_types::{BrokerId, Timestamp};
 
 use super::Leader;
 use crate::effect::Effect;
@@ -86,22 +86,6 @@ impl Leader {
         }
         drain.held.push(request.id);
         None
-    }
-
-    pub(crate) fn on_acknowledged_early(&mut self, end_offset: Offset) {
-        assert!(self.drain.is_none(), "planned-change-loses-nothing: acks=1 during a transfer");
-        self.acknowledged_end_offset.advance_to(end_offset);
-        self.source = None;
-    }
-
-    /// Whether the replica, if it may be elected, has all records that were acknowledged with `acks=1`. They need not
-    /// be flushed: `acks=1` promises no more, and a broker that stops flushes them.
-    pub(crate) fn is_drained_to(&self, broker: BrokerId, partition: &Partition) -> bool {
-        let fetched = self.followers.get(broker).and_then(|progress| progress.fetched());
-        broker == partition.broker
-            || Some(broker) == self.source
-            || self.acknowledged_end_offset <= partition.log.high_watermark
-            || fetched.is_some_and(|fetched| fetched.log_end_offset >= self.acknowledged_end_offset)
     }
 
     /// Returns the drained replicas if the leader is to ask for the election now.

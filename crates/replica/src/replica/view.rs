@@ -86,9 +86,10 @@ impl Replica {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// Whether the controller wants another leader. The present one then acknowledges nothing with `acks=1`.
-    pub fn is_transferring(&self) -> bool {
-        self.partition.transfer().is_some()
+    /// Whether this replica leads, and may acknowledge records that no other has.
+    pub fn may_acknowledge_early(&self) -> bool {
+        self.partition.transfer().is_none()
+            && matches!(&self.role, Role::Leader(leader) if !leader.has_elr(&self.partition))
     }
 
     /// Whether this replica leads, and `successor` has all records that were acknowledged with `acks=1`.

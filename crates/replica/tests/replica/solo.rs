@@ -41,6 +41,7 @@ pub(crate) fn registration(
         replicas: vec![BrokerId(1), BrokerId(2), BrokerId(3)],
         leader: (leader > 0).then_some(BrokerId(leader)),
         in_sync_replicas: set(isr),
+        has_elr: false,
         leader_epoch: LeaderEpoch(leader_epoch),
         partition_epoch: PartitionEpoch(partition_epoch),
         recovery: LeaderRecovery::Recovered,

@@ -156,3 +156,44 @@ fn without_a_response_of_the_controller_acks_1_waits_for_the_commit() {
     solo.fetch(2, 2, 1);
     assert!(solo.fetch(3, 2, 1).contains(&acknowledged(2, 1)));
 }
+
+/// Leads alone, and the others are in the ELR.
+fn alone(partition_epoch: i32) -> Event {
+    image(Registration { has_elr: true, ..registration(1, &[1], 1, partition_epoch) })
+}
+
+#[test]
+fn acks_1_below_the_minimum_waits_until_the_elr_is_cleared() {
+    for learns_by_metadata in [false, true] {
+        let mut solo = Solo::leading(&[1, 2, 3]);
+        assert_eq!(solo.step(alone(2)), []);
+        let effects = write(&mut solo, 1);
+        assert!(!effects.contains(&acknowledged(1, 0)) && !solo.replica.may_acknowledge_early());
+        assert_eq!(drained(&effects), [1]);
+        let result = match learns_by_metadata {
+            true => image(registration(1, &[1], 1, 3)),
+            false => accept(proposal(&effects).id, 1, 3, &[1]),
+        };
+        assert_eq!(solo.step(result), [acknowledged(1, 0)]);
+        assert!(write(&mut solo, 2).contains(&acknowledged(2, 1)));
+    }
+}
+
+#[test]
+fn without_a_controller_acks_1_below_the_minimum_times_out() {
+    let mut solo = Solo::leading(&[1, 2, 3]);
+    solo.step(alone(2));
+    write(&mut solo, 1);
+    let timed_out = Effect::CompleteAppend { id: AppendId(1), outcome: Err(AppendError::TimedOut) };
+    assert!((0..3).any(|_| wake(&mut solo).1.contains(&timed_out)));
+}
+
+#[test]
+fn only_uncommitted_records_with_acks_1_clear_the_elr() {
+    let mut solo = Solo::leading(&[1, 2, 3]);
+    write(&mut solo, 1);
+    assert_eq!(drained(&solo.step(alone(2))), [1]);
+
+    let mut solo = Solo::new(config(), log(0, 3, 5, &[(0, 0)]));
+    assert!(!solo.step(alone(2)).iter().any(|effect| matches!(effect, Effect::ProposeIsr(_))));
+}

@@ -306,6 +306,7 @@ fn registration_of(registration: &PartitionRegistration) -> Registration {
         replicas: registration.replicas.clone(),
         leader: registration.leader,
         in_sync_replicas: registration.isr.iter().copied().collect(),
+        has_elr: !registration.elr.is_empty(),
         leader_epoch: registration.leader_epoch,
         partition_epoch: registration.partition_epoch,
         recovery: match registration.recovery {

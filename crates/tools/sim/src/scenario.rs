@@ -108,11 +108,14 @@ impl Scenario {
 
     /// Returns this scenario with frequent planned changes, and no failure of a broker, a disk or a link.
     pub(crate) fn graceful(self) -> Self {
-        let FaultWeights { controller_failover, slow_disk, reassign, elect, set_minimum, .. } = self.weights;
+        let FaultWeights {
+            controller_failover, quorum_outage, slow_disk, reassign, elect, set_minimum, ..
+        } = self.weights;
         let weights = FaultWeights {
             clean_restart: 10,
             elect: elect + 2,
             controller_failover: controller_failover.min(1),
+            quorum_outage: quorum_outage.min(1) * 3,
             slow_disk,
             reassign,
             set_minimum,

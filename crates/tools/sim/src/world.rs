@@ -388,6 +388,10 @@ impl World {
         if broker.life != life || broker.process.is_none() {
             return;
         }
+        if transfers::gives_up_on_quorum(self, id) {
+            // It may return after the quorum has fenced it.
+            return self.stop(id, 15_000_000);
+        }
         let message = match (broker.heartbeat_request(), broker.register_request()) {
             (Some(request), _) => Message::Heartbeat { life, sent_us, request },
             (None, Some(request)) => Message::Register { life, request },
@@ -506,17 +510,18 @@ impl World {
     ) {
         let Some(response) = response else { return self.broker_mut(id).lose_registration(sent_us) };
         let sent_ms = 1_000_000 + i64::try_from(sent_us / 1_000).unwrap_or(i64::MAX);
-        let World { brokers, chance, .. } = self;
-        let broker = &mut brokers[Self::index(id)];
-        let Some(process) = &mut broker.process else { return };
+        let Some(process) = &mut self.broker_mut(id).process else { return };
         let lease = Timestamp(sent_ms + i64::from(response.session_timeout_ms));
         process.lease_until = process.lease_until.max(lease);
         if response.may_shut_down && process.wants_shutdown {
-            let mut out = Vec::new();
-            broker.shut_down(chance, &mut out);
-            let pause = self.chance.range(10_000, 2_000_000);
-            self.scheduler.after(pause, Happening::Start { broker: id });
+            self.stop(id, 2_000_000);
         }
+    }
+
+    fn stop(&mut self, id: BrokerId, pause_us_max: u64) {
+        self.brokers[Self::index(id)].shut_down(&mut self.chance, &mut Vec::new());
+        let pause = self.chance.range(10_000, pause_us_max);
+        self.scheduler.after(pause, Happening::Start { broker: id });
     }
 
     fn apply(&mut self, id: BrokerId, committed: usize) {

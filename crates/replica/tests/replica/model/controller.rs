@@ -71,6 +71,7 @@ impl Controller {
             replicas: self.replicas.clone(),
             leader: self.leader,
             in_sync_replicas: self.isr.clone(),
+            has_elr: false,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             recovery: LeaderRecovery::Recovered,

@@ -168,6 +168,7 @@ impl Cluster {
             replicas: BROKERS.into(),
             leader: Some(image.leader),
             in_sync_replicas: BROKERS.into(),
+            has_elr: false,
             leader_epoch: LeaderEpoch(image.epoch),
             partition_epoch: PartitionEpoch(image.epoch),
             recovery: LeaderRecovery::Recovered,

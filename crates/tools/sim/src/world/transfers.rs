@@ -6,11 +6,14 @@ use klamm_replica::Acks;
 use klamm_types::BrokerId;
 
 use super::World;
+use crate::broker::Process;
 
 /// How long a producer with `acks=1` may wait while its partition has a leader and a controller is active.
 const WAIT_MAX_MS: i64 = 2_000;
 /// The same if followers may be seconds behind: the longest drain, and the longest wait for the election after it.
 const SLOW_WAIT_MAX_MS: i64 = 13_000;
+/// Counted from the end of the session.
+const GIVE_UP_AFTER_MS: i64 = 1_000;
 
 fn uses_acks_1(world: &World, producer: usize) -> bool {
     world.scenario.is_graceful && producer < 2
@@ -18,9 +21,21 @@ fn uses_acks_1(world: &World, producer: usize) -> bool {
 
 /// As on a real broker, `acks=1` counts only during a session.
 pub(super) fn acks_of(world: &World, id: BrokerId, producer: usize) -> Acks {
-    let process = world.broker(id).process.as_ref();
-    let has_session = process.is_some_and(|process| world.scheduler.now() < process.lease_until);
-    if uses_acks_1(world, producer) && has_session { Acks::Leader } else { Acks::All }
+    if uses_acks_1(world, producer) && has_session(world, id) { Acks::Leader } else { Acks::All }
+}
+
+fn has_session(world: &World, id: BrokerId) -> bool {
+    world.broker(id).process.as_ref().is_some_and(|process| world.scheduler.now() < process.lease_until)
+}
+
+/// Whether a broker that wants to stop does so without approval, because the quorum was stopped first.
+pub(super) fn gives_up_on_quorum(world: &World, id: BrokerId) -> bool {
+    let has_waited = |process: &Process| {
+        process.wants_shutdown && world.scheduler.now() >= process.lease_until.plus_millis(GIVE_UP_AFTER_MS)
+    };
+    world.scenario.is_graceful
+        && !world.quorum.is_active()
+        && world.broker(id).process.as_ref().is_some_and(has_waited)
 }
 
 /// Asserts `transfer-is-bounded`.
@@ -32,7 +47,8 @@ pub(super) fn check_progress(world: &mut World) {
     for number in 0..world.producers.len() {
         let producer = &world.producers[number];
         let known = image.topics.topics().next().and_then(|topic| topic.partition(producer.partition));
-        let can_write = world.quorum.is_active() && known.is_some_and(|known| known.leader.is_some());
+        let leader = known.and_then(|known| known.leader);
+        let can_write = world.quorum.is_active() && leader.is_some_and(|id| has_session(world, id));
         let waits = uses_acks_1(world, number) && can_write && producer.in_flight.is_some();
         let since = waits.then(|| producer.waits_since.unwrap_or(now));
         assert!(
