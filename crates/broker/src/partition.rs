@@ -140,6 +140,8 @@ struct State {
     replica: Replica,
     fetch_gate: FetchGate,
     turn: Option<fetch_turn::FetchTurn>,
+    /// The size of that turn. It stays until the next response.
+    paid_bytes: u64,
     deletions: BTreeMap<DeletionId, deletion::Waiting>,
     /// The last id given to an append, deletion or follower fetch.
     last_id: u64,
@@ -209,6 +211,7 @@ impl PartitionHandle {
                 replica,
                 fetch_gate: FetchGate::default(),
                 turn: None,
+                paid_bytes: 0,
                 deletions: BTreeMap::new(),
                 last_id: 0,
                 successor_epoch: LeaderEpoch::NONE,

@@ -40,6 +40,11 @@ pub struct Fetched {
     pub is_needed: bool,
     /// Producers may wait for a follower that has come this far.
     pub reaches_high_watermark: bool,
+    /// A producer waits for these records.
+    pub is_awaited: bool,
+    pub bytes: u64,
+    /// The size of the turn that the follower has waited for before this fetch; 0 if it did not wait.
+    pub paid_bytes: u64,
 }
 
 /// Who wants to append.
@@ -63,7 +68,12 @@ impl Backlog {
     /// Whether a follower must drop a response, and fetch it again in its turn. It learns the size only on arrival, and
     /// thousands may get their first responses at once.
     pub fn drops(self, fetched: Fetched) -> bool {
-        !fetched.is_needed && self.is_overrun()
+        let is_paid = fetched.bytes <= fetched.paid_bytes + fetched.paid_bytes / 4;
+        let exceeds_bound = match fetched.is_needed {
+            true => !fetched.is_awaited && self.unwritten_bytes > 2 * self.bytes_max,
+            false => self.is_overrun(),
+        };
+        exceeds_bound && !is_paid
     }
 
     /// As what a follower pays for a response.

@@ -119,13 +119,29 @@ fn nothing_is_admitted_to_a_full_volume_that_stands_still() {
     );
 }
 
+const RESPONSE: Fetched =
+    Fetched { is_needed: false, reaches_high_watermark: true, is_awaited: false, bytes: MIB, paid_bytes: 0 };
+
 #[test]
 fn a_returning_broker_that_lacks_little_of_each_log_drops_what_exceeds_the_bound() {
-    let fetched = Fetched { is_needed: false, reaches_high_watermark: true };
     let [full, overrun] = [BOUND, 2 * BOUND].map(|bytes| Volume::new(bytes, &[]).backlog);
-    assert!(!full.drops(fetched) && matches!(full.writer_of(fetched), Writer::InSync));
-    assert!(overrun.drops(fetched) && matches!(overrun.writer_of(fetched), Writer::CatchUp));
-    assert!(!overrun.drops(Fetched { is_needed: true, ..fetched }));
+    assert!(!full.drops(RESPONSE) && matches!(full.writer_of(RESPONSE), Writer::InSync));
+    assert!(overrun.drops(RESPONSE) && matches!(overrun.writer_of(RESPONSE), Writer::CatchUp));
+}
+
+#[test]
+fn a_follower_in_the_isr_drops_above_twice_the_bound_unless_a_producer_waits() {
+    let needed = Fetched { is_needed: true, ..RESPONSE };
+    let [twice, above] = [2 * BOUND, 2 * BOUND + 1].map(|bytes| Volume::new(bytes, &[]).backlog);
+    assert!(!twice.drops(needed) && above.drops(needed));
+    assert!(!above.drops(Fetched { is_awaited: true, ..needed }));
+}
+
+#[test]
+fn a_response_that_has_had_its_turn_is_kept() {
+    let overrun = Volume::new(3 * BOUND, &[]).backlog;
+    assert!(!overrun.drops(Fetched { paid_bytes: MIB, ..RESPONSE }));
+    assert!(overrun.drops(Fetched { paid_bytes: MIB / 2, ..RESPONSE }));
 }
 
 #[test]

@@ -36,13 +36,18 @@ impl PartitionHandle {
     pub(super) fn admit_records(&self, state: &mut State, records: &FetchedRecords, io: &mut StepIo) -> bool {
         let disk = self.shared.disks.current();
         let Some(backlog) = disk.backlog().filter(|_| !io.fetched.is_empty()) else { return true };
-        let reaches_high_watermark = records.end_offset >= records.high_watermark;
-        let fetched = Fetched { is_needed: self.is_needed(), reaches_high_watermark };
+        let fetched = Fetched {
+            is_needed: self.is_needed(),
+            reaches_high_watermark: records.end_offset >= records.high_watermark,
+            is_awaited: !io.is_acknowledged_unflushed,
+            bytes: io.fetched.len() as u64,
+            paid_bytes: state.paid_bytes,
+        };
         let writer = backlog.writer_of(fetched);
         let is_catching_up = matches!(writer, Writer::CatchUp);
         io.is_acknowledged_unflushed |= is_catching_up;
-        state.turn =
-            disk.admit(writer, io.fetched.len() as u64).map(|turn| FetchTurn { turn, is_catching_up });
+        state.turn = disk.admit(writer, fetched.bytes).map(|turn| FetchTurn { turn, is_catching_up });
+        state.paid_bytes = if state.turn.is_some() { fetched.bytes } else { 0 };
         !backlog.drops(fetched)
     }
 

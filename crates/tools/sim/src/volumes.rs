@@ -45,14 +45,15 @@ impl Run {
         self.set_fault(false);
         self.pass_until(CALM_AT, |_| false);
 
-        let drain_us = plan.drain_us(self.cluster.lag_bytes());
+        let lag_bytes = self.cluster.lag_bytes();
+        let rest_us = plan.drain_us(lag_bytes + self.cluster.queued_bytes());
         self.cluster.write_everywhere();
-        // Each write needs a turn of the journal, or else an fsync.
-        let limit = 2 * drain_us + plan.partitions as u64 * 3 * SECOND / plan.spec.iops;
+        // At worst, a write waits for one flush of every log, and then needs an fsync of its own.
+        let limit = 2 * (plan.drain_us(lag_bytes) + plan.partitions as u64 * plan.sync_interval_us());
         let took = self.pass_until(CALM_AT + 10 * limit, Cluster::is_acknowledged);
         plan.check("the time until every partition has taken a write", took, limit);
         self.check_quiet_producer();
-        let limit = PROBATION + 3 * limit;
+        let limit = PROBATION + 3 * limit + rest_us;
         let took = self.pass_until(CALM_AT + took + limit + SECOND, Cluster::is_at_rest);
         plan.check("the time until all is written and in sync", took, limit);
         self.watches.iter().for_each(|watch| watch.check_catch_up(&plan));

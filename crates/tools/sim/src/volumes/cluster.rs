@@ -85,6 +85,7 @@ struct Replica {
     is_out_of_sync: bool,
     is_fetching: bool,
     awaits_turn: bool,
+    paid_bytes: u64,
     reported: u64,
     caught_up_at: u64,
     /// The time of its last fetch, and the leader's end then.
@@ -245,7 +246,7 @@ impl Cluster {
         }
     }
 
-    /// Sends a record with `acks=all` to every partition. [`is_acknowledged`](Self::is_acknowledged) tells when all are stored.
+    /// Sends a record with `acks=all` to every partition. [`is_acknowledged`](Self::is_acknowledged) is true when all are stored.
     pub(super) fn write_everywhere(&mut self) {
         for partition in 0..self.partitions.len() {
             self.partitions[partition].is_awaited = true;
@@ -262,9 +263,14 @@ impl Cluster {
     }
 
     pub(super) fn is_acknowledged(&self) -> bool {
-        self.connections
+        self.connections[self.connections.len() - self.partitions.len()..]
             .iter()
             .all(|connection| connection.request.is_empty() && connection.unacknowledged == 0)
+    }
+
+    /// What the requests that wait for their turns will add to a volume, at most.
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.connections.iter().map(|one| one.request.len() as u64 * one.batch_bytes).sum()
     }
 
     /// Whether every replica is in sync and has all records, and no volume has work left.
@@ -359,11 +365,15 @@ impl Cluster {
             let fetched = Fetched {
                 is_needed: !follower.is_out_of_sync,
                 reaches_high_watermark: end >= partition.high_watermark,
+                is_awaited: partition.is_awaited,
+                bytes,
+                paid_bytes: follower.paid_bytes,
             };
             let writer = backlog.writer_of(fetched);
             let is_catching_up = matches!(writer, Writer::CatchUp);
             let waiter = Waiter::Follower { partition: index, replica, is_catching_up };
             follower.awaits_turn = !broker.admit(writer, bytes, waiter);
+            follower.paid_bytes = if follower.awaits_turn { bytes } else { 0 };
             if !backlog.drops(fetched) {
                 broker.storage.append(
                     self.events.now_us(),

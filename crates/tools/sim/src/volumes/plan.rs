@@ -1,6 +1,7 @@
 //! What a seed chooses: the volumes, the topic, the load and the fault.
 
 use super::device::{KIB, MIB, MILLI, SECOND, Spec};
+use super::storage::THREADS;
 use crate::chance::Chance;
 
 /// The load begins on volumes that have only seen the quiet producer.
@@ -119,6 +120,11 @@ impl Plan {
     pub(super) fn sync_us(&self) -> u64 {
         let in_flight_us = 2 * STEP_BYTES_MIN * SECOND * self.slower_by / self.spec.bytes_per_second;
         in_flight_us.max(OPERATIONS_IN_FLIGHT * SECOND / self.spec.iops).max(3 * self.spec.latency_us)
+    }
+
+    /// The time between the ends of two small fsyncs, when all threads of the flusher are busy.
+    pub(super) fn sync_interval_us(&self) -> u64 {
+        (3 * SECOND / self.spec.iops).max(self.spec.latency_us / THREADS as u64)
     }
 
     /// How far producers may be ahead of a volume.

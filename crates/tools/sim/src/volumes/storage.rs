@@ -9,7 +9,7 @@ use klamm_schedule::{Backlog, FlushOrder, Limits, Rating, Running, Throughput, U
 
 use super::device::{Device, KIB, MIB, MILLI, SECOND, Spec};
 
-const THREADS: usize = 16;
+pub(super) const THREADS: usize = 16;
 const RECLAIM_THREADS: usize = 8;
 /// How long a flush that no producer awaits waits for more appends.
 const SOON: u64 = 2 * MILLI;

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, FETCH_BYTES_MAX};
 use super::device::{KIB, MIB, MILLI, SECOND};
-use super::plan::{FAULT_AT, Fault, LOAD_AT, Plan};
+use super::plan::{CALM_AT, FAULT_AT, Fault, LOAD_AT, Load, Plan};
 use super::storage::DIRTY_EXPIRY;
 
 pub(super) const LOOK_INTERVAL: u64 = 50 * MILLI;
@@ -81,15 +81,16 @@ impl Watch {
         // What the kernel has written back counts only at its fsync, and then all at once.
         let producers = written.max(8 * MIB) * if now > DIRTY_EXPIRY { 2 } else { 1 };
         let logs = (plan.partitions as u64 * 3).div_ceil(plan.brokers as u64) + 1;
-        // A follower in the ISR takes its turn after its response. All of them get large ones at once only after a fault,
-        // or if their volume is slower than their leaders'.
+        // A follower in the ISR keeps every response that a producer awaits. All of them get large ones at once only
+        // after a fault, or if their volume is slower than their leaders'.
         let has_lagged = now > FAULT_AT && (plan.fault != Fault::Absence || self.broker > 0);
-        let responses = if has_lagged || self.is_slower(plan) { logs } else { 0 } + 4;
+        let may_lag = has_lagged || self.is_slower(plan);
+        let responses = if may_lag && (plan.load == Load::Steady || now >= CALM_AT) { logs } else { 0 } + 4;
         // A cached log's bytes count only when it has collected enough of them.
         let collected = if plan.is_cached { producers.max(logs * 64 * KIB) } else { 0 };
         // A hung volume admits more, so that its producers learn of their new leaders.
-        let halves = if now > FAULT_AT && plan.is_frozen(self.broker) { 6 } else { 3 };
-        producers * halves / 2 + responses * FETCH_BYTES_MAX + collected
+        let factor = if now > FAULT_AT && plan.is_frozen(self.broker) { 3 } else { 2 };
+        producers * factor + responses * FETCH_BYTES_MAX + collected
     }
 
     pub(super) fn check_use(&self, plan: &Plan) {
@@ -110,10 +111,6 @@ impl Watch {
     }
 
     pub(super) fn check_catch_up(&self, plan: &Plan) {
-        // A volume that cannot keep up with its followers in the ISR has no room for more.
-        if self.is_slower(plan) {
-            return;
-        }
         let ratio = self.contested_bytes / (self.caught_up_bytes + MIB);
         plan.check("the flushed bytes for each that catches up", ratio, 50);
     }
