@@ -80,7 +80,9 @@ pub(crate) fn without_unit(name: &str, text: &str) -> Option<String> {
         None => return None,
     };
     let example = number.map(|number| format!(": {number}")).unwrap_or_default();
-    Some(format!("in {unit} and without a unit{example}"))
+    // Kafka's tools send the text as it is, so only ours can convert these units.
+    let units = if is_size(name) { "; Klamm's files and tools also take KiB, MiB, GiB and TiB" } else { "" };
+    Some(format!("in {unit} and without a unit{example}{units}"))
 }
 
 #[cfg(test)]
@@ -122,26 +124,27 @@ mod tests {
     #[test]
     fn a_unit_is_counted_in_that_of_the_setting() {
         let unknown = "in milliseconds; its unit is not known, and months and years must be written in days";
+        let bytes = |example| {
+            format!(
+                "in bytes and without a unit{example}; Klamm's files and tools also take KiB, MiB, GiB and TiB"
+            )
+        };
         for (name, text, said) in [
             ("log.retention.ms", "7d", Some("in milliseconds and without a unit: 604800000")),
             ("log.retention.hours", "7 days", Some("in hours and without a unit: 168")),
             ("log.retention.hours", "90min", Some("in hours and without a unit")),
-            ("log.segment.bytes", "1GB", Some("in bytes and without a unit: 1073741824")),
-            ("log.cleaner.dedupe.buffer.size", "128 MiB", Some("in bytes and without a unit: 134217728")),
+            ("log.segment.bytes", "1GB", Some(bytes(": 1073741824").as_str())),
+            ("log.cleaner.dedupe.buffer.size", "128 MiB", Some(bytes(": 134217728").as_str())),
             ("quota.window.size.seconds", "1m", Some("in seconds and without a unit: 60")),
-            ("message.max.bytes", "10MB", Some("in bytes and without a unit: 10485760")),
-            (
-                "replica.alter.log.dirs.io.max.bytes.per.second",
-                "1k",
-                Some("in bytes and without a unit: 1024"),
-            ),
+            ("message.max.bytes", "10MB", Some(bytes(": 10485760").as_str())),
+            ("replica.alter.log.dirs.io.max.bytes.per.second", "1k", Some(bytes(": 1024").as_str())),
             ("log.retention.ms", "soon", None),
             ("log.retention.ms", "1h30m", Some("in milliseconds and without a unit: 5400000")),
             ("log.retention.ms", "6M", Some(unknown)),
             ("log.retention.ms", "1GB", Some(unknown)),
             ("log.retention.ms", "12", None),
             ("num.partitions", "3x", None),
-            ("log.segment.bytes", "99999999999999999999k", Some("in bytes and without a unit")),
+            ("log.segment.bytes", "99999999999999999999k", Some(bytes("").as_str())),
         ] {
             assert_eq!(without_unit(name, text).as_deref(), said, "{name}={text}");
         }
