@@ -206,7 +206,8 @@ async fn ping(
     let address = brokers.address(broker).ok_or_else(no_listener)?;
     let call = |channel| {
         let cluster_id = identity.cluster_id().to_owned();
-        let request = pb::PingRequest { cluster_id, from_broker: identity.node_id().0 };
+        let request =
+            pb::PingRequest { cluster_id, from_broker: identity.node_id().0, to_broker: Some(broker.0) };
         async move { ReplicationClient::new(channel).ping(request).await }
     };
     let pinging = channels.call_hedged(&address, TrafficClass::Liveness, hedge_interval, call);

@@ -271,6 +271,10 @@ impl Replication for ReplicaService {
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
+        let me = self.shared.identity.node_id();
+        if let Some(other) = request.to_broker.filter(|id| *id != me.0) {
+            return Err(klamm_rpc::status::wrong_node(other.unsigned_abs().into(), me));
+        }
         Ok(Response::new(pb::PingResponse { needs_hand_over: true, ..*self.shared.ping_response.borrow() }))
     }
 

@@ -452,6 +452,9 @@ pub struct PingRequest {
     pub cluster_id: ::prost::alloc::string::String,
     #[prost(int32, tag = "2")]
     pub from_broker: i32,
+    /// Another broker may have taken over its address.
+    #[prost(int32, optional, tag = "3")]
+    pub to_broker: ::core::option::Option<i32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PingResponse {
