@@ -99,8 +99,8 @@ async fn a_handover_waits_for_records_with_acks_1_and_takes_no_more() {
     assert_eq!(cluster.append(1, Acks::Leader, &["c"]).await.unwrap().base_offset, Offset(2));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_holds_an_append_with_acks_1_until_the_next_leader_is_known() {
+/// Two replicas. The follower stays in the ISR when it is cut off, and so holds back the high watermark.
+async fn patient_pair() -> Cluster {
     let mut cluster = Cluster::of(&[]).await;
     cluster.lag_max_ms = 600_000;
     for id in [1, 2] {
@@ -108,6 +108,12 @@ async fn a_transfer_holds_an_append_with_acks_1_until_the_next_leader_is_known()
         cluster.start(id).await;
     }
     cluster.create_topic(&[1, 2], &[]).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_holds_an_append_with_acks_1_until_the_next_leader_is_known() {
+    let cluster = patient_pair().await;
     cluster.network.cut(1);
     cluster.append(1, Acks::Leader, &["a"]).await.unwrap();
     let transfer = klamm_types::LeaderTransfer { successor: Some(BrokerId(2)), leaves_isr: true };
@@ -126,14 +132,7 @@ async fn a_transfer_holds_an_append_with_acks_1_until_the_next_leader_is_known()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acks_1_waits_for_the_followers_only_while_the_leader_is_in_doubt() {
-    let mut cluster = Cluster::of(&[]).await;
-    // The follower must stay in sync, so that it holds back the high watermark.
-    cluster.lag_max_ms = 600_000;
-    for id in [1, 2] {
-        cluster.disks.insert(id, klamm_log::fs::MemoryFs::new());
-        cluster.start(id).await;
-    }
-    cluster.create_topic(&[1, 2], &[]).await;
+    let cluster = patient_pair().await;
     cluster.append(1, Acks::All, &["a"]).await.unwrap();
     cluster.network.cut(1);
     let leader = cluster.partition(1);

@@ -548,6 +548,8 @@ async fn strangers_are_refused() {
     assert_eq!(rejection("test-cluster", 1, 2).await, None);
     let unopened = client.fetch(tokio_stream::once(pb::FetchRequest::default())).await.err();
     assert!(matches!(unopened.map(RpcError::from), Some(RpcError::Invalid { .. })));
+    let ping = pb::PingRequest { cluster_id: "test-cluster".to_owned(), from_broker: 2, to_broker: Some(3) };
+    assert!(matches!(client.ping(ping).await.map_err(RpcError::from), Err(RpcError::WrongNode { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread")]
