@@ -92,8 +92,12 @@ impl Cap {
         self.stated.or(self.estimate)
     }
 
-    pub(crate) fn is_near(&self) -> bool {
-        self.estimate().is_some_and(|cap| self.last.exceeds(self.last.appended_bytes, cap, NEAR_PERCENT))
+    /// `recent_bytes` were appended in the last `length`. That shows a rise before the journal has doubled a whole period.
+    pub(crate) fn is_near(&self, recent_bytes: u64, length: Duration) -> bool {
+        let recent = Period { length, appended_bytes: recent_bytes, ..Period::default() };
+        let needs =
+            |cap| [self.last, recent].iter().any(|it| it.exceeds(it.appended_bytes, cap, NEAR_PERCENT));
+        self.estimate().is_some_and(needs)
     }
 
     /// The estimate, if the disk was saturated in the last period.
@@ -124,6 +128,10 @@ mod tests {
         }
     }
 
+    fn is_near(cap: &Cap) -> bool {
+        cap.is_near(0, Duration::from_secs(1))
+    }
+
     fn after(periods: impl IntoIterator<Item = Period>) -> Cap {
         let mut cap = Cap::default();
         periods.into_iter().for_each(|period| cap.on_period(&period));
@@ -133,15 +141,15 @@ mod tests {
     #[test]
     fn the_journal_gives_way_for_as_long_as_the_load_needs_that() {
         let mut cap = after([busy(8, 50, 25, 18)]);
-        assert_eq!((cap.is_near(), cap.reached()), (true, Some(25 * MB)));
+        assert_eq!((is_near(&cap), cap.reached()), (true, Some(25 * MB)));
         for _ in 0..600 {
             cap.on_period(&busy(16, 600, 18, 18));
-            assert!(cap.is_near());
+            assert!(is_near(&cap));
         }
         cap.on_period(&Period { busy_time: Duration::from_millis(200), ..busy(1, 500, 14, 7) });
-        assert_eq!((cap.is_near(), cap.reached(), cap.estimate()), (false, None, Some(25 * MB)));
+        assert_eq!((is_near(&cap), cap.reached(), cap.estimate()), (false, None, Some(25 * MB)));
         cap.on_period(&Period { busy_time: Duration::from_millis(800), ..busy(1, 700, 20, 14) });
-        assert_eq!((cap.is_near(), cap.reached()), (true, None), "it need not saturate the disk again");
+        assert_eq!((is_near(&cap), cap.reached()), (true, None), "it need not saturate the disk again");
     }
 
     #[test]
@@ -160,9 +168,9 @@ mod tests {
     #[test]
     fn a_wrong_estimate_does_not_last() {
         let stall = busy(1, 1, 2, 10);
-        assert!(after([stall]).is_near());
-        assert!(!after([stall, busy(1, 1_000, 10, 10)]).is_near());
-        assert!(!after([stall].into_iter().chain([busy(1, 1_000, 2, 2); 901])).is_near());
+        assert!(is_near(&after([stall])));
+        assert!(!is_near(&after([stall, busy(1, 1_000, 10, 10)])));
+        assert!(!is_near(&after([stall].into_iter().chain([busy(1, 1_000, 2, 2); 901]))));
     }
 
     #[test]
@@ -178,9 +186,9 @@ mod tests {
     fn a_stated_cap_needs_no_saturation() {
         let mut cap = Cap::new(Some(25 * MB));
         cap.on_period(&busy(1, 1_000, 24, 12));
-        assert_eq!((cap.is_near(), cap.reached()), (true, Some(25 * MB)));
+        assert_eq!((is_near(&cap), cap.reached()), (true, Some(25 * MB)));
         cap.on_period(&busy(1, 1_000, 10, 5));
-        assert_eq!((cap.is_near(), cap.reached()), (false, None));
+        assert_eq!((is_near(&cap), cap.reached()), (false, None));
     }
 
     #[test]
@@ -195,7 +203,7 @@ mod tests {
         let twice_written = busy(8, 50, 23, 12);
         let seconds = (1..=60).find(|_| {
             cap.on_period(&twice_written);
-            cap.is_near()
+            is_near(&cap)
         });
         assert_eq!(seconds, Some(5));
     }

@@ -5,6 +5,7 @@
 //! grows with each write. Only the journal's choice needs the [cap](crate::cap).
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::cap::{Cap, Period, SMALL_SYNC_BYTES};
@@ -23,8 +24,13 @@ const WRITE_BACK_BYTES_MIN: u64 = 64 << 10;
 /// An fsync of a segment costs about this many operations of the volume, and this many bytes of the file system's own.
 const SYNC_OPERATIONS: u64 = 3;
 const SYNC_OVERHEAD_BYTES: u64 = 8 << 10;
-/// Near a stated cap, small flushes wait as long as the volume needs for this many bytes, but at most a twentieth of a second.
-const GATHERED_BYTES: u64 = 512 << 10;
+/// Near a stated cap, small flushes wait as long as the volume needs for this many bytes.
+const GATHERED_BYTES: u64 = 256 << 10;
+/// Otherwise, only flushes that no producer awaits wait for more appends. Consumers see their records that much later, so
+/// the pause grows only under load: it is this many times as long as fsyncs take beyond the quick ones.
+const PAUSE_FACTOR: u32 = 4;
+/// Without any pause, flushes of single small batches take a quarter of the CPU time.
+const PAUSES: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_millis(50);
 /// The history has one entry for all writes that end within this time.
 const RESOLUTION: Duration = Duration::from_millis(20);
 /// A period of the cap ends with the first fsync that ends after this time.
@@ -46,14 +52,16 @@ pub struct Limits {
     pub step_bytes: u64,
     /// The largest flush that may be written twice, through the journal.
     pub journal_bytes: u64,
-    /// How long a small flush that cannot use the journal waits for more appends, in microseconds.
-    pub gather_micros: u64,
+    /// A flush that is too large for the journal and smaller than this is deferred, even if a producer waits for it.
+    pub gather_bytes: u64,
+    /// How long a deferred flush waits for more appends, in microseconds.
+    pub pause_micros: u64,
 }
 
 impl Limits {
     /// Whether a flush of this size first waits for more appends.
     pub fn gathers(self, bytes: u64) -> bool {
-        self.gather_micros > 0 && self.journal_bytes < bytes && bytes < SMALL_SYNC_BYTES
+        self.journal_bytes < bytes && bytes < self.gather_bytes
     }
 
     /// How much each of so many busy cached logs collects before its bytes count as unwritten, and are written back.
@@ -63,15 +71,24 @@ impl Limits {
     }
 }
 
+/// The sums of a volume's appends and writes, since its start or within some time.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    appended_bytes: u64,
+    written_bytes: u64,
+    writes: u32,
+    write_time: Duration,
+}
+
 /// The writes of one volume.
 #[derive(Debug)]
 pub struct Throughput {
     rating: Rating,
     cap: Cap,
     period: Period,
-    /// For each time at which writes have ended, the sum of all earlier ones.
-    history: VecDeque<(Duration, u64)>,
-    written_bytes: u64,
+    /// For each time at which writes have ended, the totals before them.
+    history: VecDeque<(Duration, Totals)>,
+    totals: Totals,
     /// The sum of all appends when the period began.
     appended_bytes: u64,
     /// The time of the quick fsyncs.
@@ -90,7 +107,7 @@ impl Throughput {
             cap: Cap::new(rating.bytes_per_second),
             period: Period::default(),
             history: VecDeque::new(),
-            written_bytes: 0,
+            totals: Totals::default(),
             appended_bytes: 0,
             latency: None,
             is_alone: false,
@@ -118,11 +135,17 @@ impl Throughput {
             self.latency = Some(self.latency.map_or(took, |latency| raised(latency).min(took)));
         }
         if self.history.back().is_none_or(|(at, _)| now >= *at + RESOLUTION) {
-            self.history.push_back((now, self.written_bytes));
+            // Appends during a pause without writes do not count as recent.
+            self.history.push_back((now, Totals { appended_bytes, ..self.totals }));
         }
         let kept = self.backlog_time();
         while self.history.pop_front_if(|(at, _)| *at + kept < now).is_some() {}
-        self.written_bytes += bytes;
+        self.totals = Totals {
+            appended_bytes,
+            written_bytes: self.totals.written_bytes + bytes,
+            writes: self.totals.writes.wrapping_add(1),
+            write_time: self.totals.write_time + took,
+        };
         self.period.syncs += 1;
         self.period.synced_bytes += bytes;
         if self.period.length >= PERIOD {
@@ -135,16 +158,24 @@ impl Throughput {
 
     /// The limits as of the last write. They stay while the volume is idle.
     pub fn limits(&self) -> Limits {
-        let in_flight =
-            self.written_within(self.in_flight_time() * IN_FLIGHT_MEAN) / u64::from(IN_FLIGHT_MEAN);
+        let recent_time = self.in_flight_time() * IN_FLIGHT_MEAN;
+        let recent = self.within(recent_time);
+        let is_near = self.cap.is_near(recent.appended_bytes, recent_time);
         // Not by an estimate: the wait would keep the rate too low to refute a wrong one.
-        let stated_cap = self.rating.bytes_per_second.filter(|_| self.cap.is_near());
+        let stated_cap = self.rating.bytes_per_second.filter(|_| is_near);
+        let pause = match stated_cap {
+            Some(cap) => Duration::from_secs_f64(GATHERED_BYTES as f64 / cap.max(1) as f64),
+            None => {
+                let mean = recent.write_time.checked_div(recent.writes).unwrap_or_default();
+                mean.saturating_sub(self.latency.unwrap_or_default()) * PAUSE_FACTOR
+            }
+        };
         Limits {
-            backlog_bytes: self.written_within(self.backlog_time()).max(BACKLOG_BYTES_MIN),
-            step_bytes: (in_flight / 2).max(STEP_BYTES_MIN),
-            journal_bytes: if self.cap.is_near() { self.journal_bytes_near_cap() } else { u64::MAX },
-            gather_micros: stated_cap
-                .map_or(0, |cap| GATHERED_BYTES * 1_000_000 / cap.max(GATHERED_BYTES * 20)),
+            backlog_bytes: self.within(self.backlog_time()).written_bytes.max(BACKLOG_BYTES_MIN),
+            step_bytes: (recent.written_bytes / u64::from(IN_FLIGHT_MEAN) / 2).max(STEP_BYTES_MIN),
+            journal_bytes: if is_near { self.journal_bytes_near_cap() } else { u64::MAX },
+            gather_bytes: stated_cap.map_or(0, |_| SMALL_SYNC_BYTES),
+            pause_micros: pause.clamp(*PAUSES.start(), *PAUSES.end()).as_micros() as u64,
         }
     }
 
@@ -172,9 +203,15 @@ impl Throughput {
         BACKLOG.max(self.in_flight_time() * IN_FLIGHT_MEAN)
     }
 
-    fn written_within(&self, time: Duration) -> u64 {
+    fn within(&self, time: Duration) -> Totals {
         let older = self.history.partition_point(|(at, _)| *at + time < self.changed_at);
-        self.history.get(older).map_or(0, |(_, before)| self.written_bytes - before)
+        let before = self.history.get(older).map_or(self.totals, |(_, before)| *before);
+        Totals {
+            appended_bytes: self.totals.appended_bytes.saturating_sub(before.appended_bytes),
+            written_bytes: self.totals.written_bytes - before.written_bytes,
+            writes: self.totals.writes.wrapping_sub(before.writes),
+            write_time: self.totals.write_time - before.write_time,
+        }
     }
 
     fn advance(&mut self, now: Duration) {
@@ -202,7 +239,7 @@ mod tests {
             let transfer = Duration::from_secs_f64(bytes as f64 / (mib_per_second * MIB) as f64);
             let took = transfer.max(Duration::from_millis(latency_ms));
             throughput.on_begun(begun);
-            throughput.on_ended(begun + took, took, bytes, throughput.written_bytes + bytes);
+            throughput.on_ended(begun + took, took, bytes, throughput.totals.written_bytes + bytes);
             if begun + took >= end {
                 return took;
             }
@@ -264,10 +301,36 @@ mod tests {
             saturate(&mut throughput, 25, 1, 3_000);
             throughput.limits()
         };
-        let waits =
-            [None, Some(1), Some(25), Some(50), Some(125)].map(|mib| limits(mib).gather_micros / 1_000);
-        assert_eq!(waits, [0, 50, 20, 10, 0]);
+        assert_eq!([1, 25, 50].map(|mib| limits(Some(mib)).pause_micros), [50_000, 10_000, 5_000]);
+        assert_eq!([None, Some(125)].map(|mib| limits(mib).gathers(16 << 10)), [false; 2]);
         assert_eq!([100, 16 << 10, MIB].map(|bytes| limits(Some(25)).gathers(bytes)), [false, true, false]);
+    }
+
+    #[test]
+    fn the_journal_gives_way_in_the_first_fifth_of_a_second_near_a_stated_cap() {
+        let mut throughput = volume(Rating { bytes_per_second: Some(25 * MIB), iops: None }, 1);
+        let bytes_per_milli = 25 * MIB * 7 / 10_000;
+        let took = (1..1_000).find(|millis| {
+            let now = Duration::from_millis(500 + millis);
+            throughput.on_begun(now);
+            throughput.on_ended(now, Duration::ZERO, bytes_per_milli, millis * bytes_per_milli);
+            throughput.limits().journal_bytes < u64::MAX
+        });
+        assert!(took.is_some_and(|millis| (100..200).contains(&millis)), "{took:?}");
+    }
+
+    #[test]
+    fn the_pause_grows_only_while_fsyncs_are_slower_than_usual() {
+        let mut throughput = volume(Rating::default(), 3);
+        let mut seconds = 1..;
+        let pauses = [3, 7, 100, 3].map(|millis| {
+            let begun = Duration::from_secs(seconds.next().unwrap());
+            let took = Duration::from_millis(millis);
+            throughput.on_begun(begun);
+            throughput.on_ended(begun + took, took, MIB, 0);
+            throughput.limits().pause_micros / 1_000
+        });
+        assert_eq!(pauses, [2, 16, 50, 2]);
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub struct Volume {
     /// How many cached logs have had appends lately.
     pub(crate) busy_cached_logs: AtomicU64,
     /// The fields of [`Limits`].
-    limits: [AtomicU64; 4],
+    limits: [AtomicU64; 5],
 }
 
 impl Volume {
@@ -64,9 +64,9 @@ impl Volume {
     }
 
     pub(crate) fn limits(&self) -> Limits {
-        let [backlog_bytes, step_bytes, journal_bytes, gather_micros] =
+        let [backlog_bytes, step_bytes, journal_bytes, gather_bytes, pause_micros] =
             self.limits.each_ref().map(|limit| limit.load(Ordering::Relaxed));
-        Limits { backlog_bytes, step_bytes, journal_bytes, gather_micros }
+        Limits { backlog_bytes, step_bytes, journal_bytes, gather_bytes, pause_micros }
     }
 
     pub(crate) fn write_back_bytes(&self) -> u64 {
@@ -104,8 +104,9 @@ impl Volume {
     }
 }
 
-fn fields_of(Limits { backlog_bytes, step_bytes, journal_bytes, gather_micros }: Limits) -> [u64; 4] {
-    [backlog_bytes, step_bytes, journal_bytes, gather_micros]
+fn fields_of(limits: Limits) -> [u64; 5] {
+    let Limits { backlog_bytes, step_bytes, journal_bytes, gather_bytes, pause_micros } = limits;
+    [backlog_bytes, step_bytes, journal_bytes, gather_bytes, pause_micros]
 }
 
 #[expect(clippy::disallowed_methods, reason = "it measures the disk")]

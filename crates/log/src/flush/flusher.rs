@@ -24,10 +24,8 @@ use crate::flush::log_start::flush_log_starts;
 use crate::flush::queues::{Job, Queues, State, Task};
 use crate::log::Log;
 
-/// How long a deferred flush (see `request_soon`) waits for more appends. Without the pause, flushes of
-/// single small batches took a quarter of the CPU time. Only appends that do not wait for the disk are
-/// deferred, so consumers see them this much later.
-const SOON: Duration = Duration::from_millis(2);
+/// How long the watchdog waits for the lock of the queues.
+const PROGRESS_WAIT: Duration = Duration::from_millis(2);
 
 /// How often a flush that waits for the rest of a burst counts the batches. An append to a log that is queued already
 /// wakes no thread.
@@ -200,7 +198,7 @@ impl FlushQueue {
     }
 
     /// Like [`request`](Self::request), for appends whose durability no client waits for: the flush starts
-    /// after 2 ms and covers what was appended by then. It does not delay a [`request`](Self::request).
+    /// after a pause and covers what was appended by then. It does not delay a [`request`](Self::request).
     pub fn request_soon(&self, log: &Arc<Log>) {
         log.flush.backlog.on_requested(log.log_dir().volume());
         self.defer(log);
@@ -217,8 +215,8 @@ impl FlushQueue {
         }
     }
 
-    /// The loop of the pacer thread: waits for a deferred flush, pauses for `SOON` or while small flushes gather, and then requests all
-    /// deferred flushes as ordinary ones.
+    /// The loop of the pacer thread: waits for a deferred flush, pauses, and then requests all deferred flushes as
+    /// ordinary ones.
     fn pass_on(&self) {
         let mut state = self.lock();
         loop {
@@ -227,7 +225,7 @@ impl FlushQueue {
             if state.soon.is_empty() {
                 return;
             }
-            let pause = SOON.max(Duration::from_micros(self.0.volume.limits().gather_micros));
+            let pause = Duration::from_micros(self.0.volume.limits().pause_micros);
             self.0.pace.wait_while_for(&mut state, |state| !state.pacer_stopping, pause);
             let due = std::mem::take(&mut state.soon);
             MutexGuard::unlocked(&mut state, || {
@@ -330,7 +328,7 @@ impl FlushQueue {
     /// For the journal's queue and for the other one, if it is not empty: a number that changes when it advances.
     /// This never blocks for long.
     pub fn progress(&self) -> [Option<u64>; 2] {
-        let Some(state) = self.0.state.try_lock_for(SOON) else { return [Some(u64::MAX); 2] };
+        let Some(state) = self.0.state.try_lock_for(PROGRESS_WAIT) else { return [Some(u64::MAX); 2] };
         [
             state.small_flushes.has_flushes().then_some(state.journal_turns),
             state.order.has_flushes().then_some(state.turns),

@@ -8,7 +8,7 @@ use klamm_replica::{
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
 
 use crate::solo::{
-    Solo, acknowledged, advances, brokers, config, image, log, members, proposal, registration, set,
+    Solo, accept, acknowledged, advances, brokers, config, image, log, members, proposal, registration, set,
 };
 
 /// Leads epoch 1 with 1 and 2 in sync; broker 3 has caught up and is proposed.
@@ -24,16 +24,6 @@ fn answer(id: ProposalId, answer: IsrResponse) -> Event {
 
 fn reject(id: ProposalId, rejection: IsrError) -> Event {
     answer(id, IsrResponse::Rejected(rejection))
-}
-
-fn accept(id: ProposalId, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Event {
-    let accepted = IsrResponse::Accepted {
-        leader_epoch: LeaderEpoch(leader_epoch),
-        partition_epoch: PartitionEpoch(partition_epoch),
-        in_sync_replicas: set(isr),
-        min_in_sync_replicas: 2,
-    };
-    answer(id, accepted)
 }
 
 fn with_broker(id: i32, change: impl Fn(&mut klamm_replica::BrokerState)) -> BrokerStates {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use klamm_replica::{
     Acknowledged, Acks, AppendId, AppendRequest, BrokerState, BrokerStates, Durability, Effect, Effects,
-    Event, FollowerFetch, FollowerFetchId, IsrProposal, LeaderRecovery, LogPosition, Registration, Replica,
-    ReplicaConfig,
+    Event, FollowerFetch, FollowerFetchId, IsrProposal, IsrResponse, LeaderRecovery, LogPosition, ProposalId,
+    Registration, Replica, ReplicaConfig,
 };
 use klamm_types::{
     BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, LeaderEpochCache, Offset, PartitionEpoch, Timestamp,
@@ -201,4 +201,14 @@ pub(crate) fn acknowledged(id: u64, base_offset: i64) -> Effect {
 
 pub(crate) fn advances(offset: i64) -> Effect {
     Effect::AdvanceHighWatermark(Offset(offset))
+}
+
+pub(crate) fn accept(id: ProposalId, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Event {
+    let accepted = IsrResponse::Accepted {
+        leader_epoch: LeaderEpoch(leader_epoch),
+        partition_epoch: PartitionEpoch(partition_epoch),
+        in_sync_replicas: set(isr),
+        min_in_sync_replicas: 2,
+    };
+    Event::IsrProposalCompleted { proposal: id, answer: accepted }
 }

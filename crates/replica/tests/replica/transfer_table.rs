@@ -1,10 +1,10 @@
 //! A leader drains for a planned change of leader.
 
 use klamm_replica::{
-    Acks, AppendError, AppendId, AppendRequest, Effect, Event, FollowerFetch, FollowerFetchId, IsrResponse,
-    LogPosition, Registration,
+    Acks, AppendError, AppendId, AppendRequest, Effect, Event, FollowerFetch, FollowerFetchId, LogPosition,
+    Registration,
 };
-use klamm_types::{BrokerId, LeaderEpoch, LeaderTransfer, Offset, PartitionEpoch, Timestamp};
+use klamm_types::{BrokerId, LeaderEpoch, LeaderTransfer, Offset, Timestamp};
 
 use crate::solo::*;
 
@@ -122,14 +122,7 @@ fn a_slow_successor_is_given_up_after_a_second() {
     let mut solo = draining(false);
     let (waited, effects) = wake(&mut solo);
     assert_eq!((waited, drained(&effects)), (1_000, vec![1]));
-    let answer = IsrResponse::Accepted {
-        leader_epoch: LeaderEpoch(1),
-        partition_epoch: PartitionEpoch(3),
-        in_sync_replicas: set(&[1, 2, 3]),
-        min_in_sync_replicas: 2,
-    };
-    let proposal = proposal(&effects).id;
-    assert_eq!(solo.step(Event::IsrProposalCompleted { proposal, answer }), [rejected(1, 1)]);
+    assert_eq!(solo.step(accept(proposal(&effects).id, 1, 3, &[1, 2, 3])), [rejected(1, 1)]);
     assert!(write(&mut solo, 2).contains(&acknowledged(2, 1)));
 }
 

@@ -11,8 +11,6 @@ use super::device::{Device, KIB, MIB, MILLI, SECOND, Spec};
 
 pub(super) const THREADS: usize = 16;
 const RECLAIM_THREADS: usize = 8;
-/// How long a flush that no producer awaits waits for more appends.
-const SOON: u64 = 2 * MILLI;
 /// What the file system writes after the data of an fsync.
 const COMMIT_BYTES: u64 = 8 * KIB;
 /// A checkpoint also syncs an index and the directory.
@@ -186,7 +184,7 @@ impl Storage {
             self.request(index, Task::Flush);
         } else {
             self.deferred.insert(index);
-            self.deferred_until.get_or_insert(now + SOON.max(self.limits.gather_micros));
+            self.deferred_until.get_or_insert(now + self.limits.pause_micros);
         }
     }
 
