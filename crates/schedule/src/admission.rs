@@ -11,7 +11,7 @@ use crate::fair_queue::{FairQueue, Flow, SharePath};
 /// Above their bound, followers in the ISR get the flushed bytes divided by this number ...
 const IN_SYNC_PART: u64 = 2;
 /// ... and the others by this one. It is small, because each admitted byte comes back from the other leaders several times.
-const OTHERS_PART: u64 = 8;
+const OTHERS_PART: u64 = 6;
 /// Catching up costs this many times its bytes, so it gets a fifth beside the producers of one listener.
 const CATCH_UP_FACTOR: u64 = 4;
 /// What a quiet client, and a queue above its bound, can save up.

@@ -13,12 +13,12 @@ use crate::cap::{Cap, Period, SMALL_SYNC_BYTES};
 /// Producers may be this far ahead of the volume, and followers half as far again.
 const BACKLOG: Duration = Duration::from_millis(1_500);
 /// This much writing is in fsyncs at once, since every other fsync on the volume queues behind it, Raft's too.
-const IN_FLIGHT: Duration = Duration::from_millis(60);
+const IN_FLIGHT: Duration = Duration::from_millis(50);
 /// Fsyncs end in groups, so the bytes in flight are the mean of this many such times.
 const IN_FLIGHT_MEAN: u32 = 4;
 const BACKLOG_BYTES_MIN: u64 = 8 << 20;
 /// One step covers what flushes through the journal leave unsynced in a segment.
-const STEP_BYTES_MIN: u64 = 768 << 10;
+const STEP_BYTES_MIN: u64 = 640 << 10;
 /// With smaller writebacks of cached logs, a volume would run out of IOPS before it runs out of bytes.
 const WRITE_BACK_BYTES_MIN: u64 = 64 << 10;
 /// An fsync of a segment costs about this many operations of the volume, and this many bytes of the file system's own.
@@ -262,7 +262,7 @@ mod tests {
             let took = saturate(&mut throughput, rate, 1, 20_000);
             let seconds = throughput.limits().backlog_bytes as f64 / (rate * MIB) as f64;
             assert!((1.4..1.8).contains(&seconds), "{seconds} s at {rate} MiB/s");
-            assert!((55..=90).contains(&took.as_millis()), "{took:?} at {rate} MiB/s");
+            assert!((45..=80).contains(&took.as_millis()), "{took:?} at {rate} MiB/s");
         }
     }
 
