@@ -9,7 +9,7 @@ pub(super) const LOAD_AT: u64 = 3 * SECOND;
 pub(super) const FAULT_AT: u64 = 23 * SECOND;
 /// The load goes on for a while after the longest fault.
 pub(super) const CALM_AT: u64 = 50 * SECOND;
-const STEP_BYTES_MIN: u64 = 768 * KIB;
+const STEP_BYTES_MIN: u64 = 640 * KIB;
 /// Three for the fsync of each thread of the flusher and the journal.
 const OPERATIONS_IN_FLIGHT: u64 = 75;
 
@@ -116,9 +116,9 @@ impl Plan {
         assert!(value <= limit, "{what}: {value} exceeds {limit} in {self:?}");
     }
 
-    /// What an fsync takes on the slowest volume, behind the least that is in flight.
+    /// What an fsync takes on the slowest volume, behind the least that is in flight: two steps, and one of the journal.
     pub(super) fn sync_us(&self) -> u64 {
-        let in_flight_us = 2 * STEP_BYTES_MIN * SECOND * self.slower_by / self.spec.bytes_per_second;
+        let in_flight_us = 3 * STEP_BYTES_MIN * SECOND * self.slower_by / self.spec.bytes_per_second;
         in_flight_us.max(OPERATIONS_IN_FLIGHT * SECOND / self.spec.iops).max(3 * self.spec.latency_us)
     }
 
