@@ -28,7 +28,7 @@ const SYNC_OVERHEAD_BYTES: u64 = 8 << 10;
 const GATHERED_BYTES: u64 = 256 << 10;
 /// Otherwise, only flushes that no producer awaits wait for more appends. Consumers see their records that much later, so
 /// the pause grows only under load: it is this many times as long as fsyncs take beyond the quick ones.
-const PAUSE_FACTOR: u32 = 4;
+const PAUSE_FACTOR: u32 = 6;
 /// Without any pause, flushes of single small batches take a quarter of the CPU time.
 const PAUSES: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_millis(50);
 /// The history has one entry for all writes that end within this time.
@@ -330,7 +330,7 @@ mod tests {
             throughput.on_ended(begun + took, took, MIB, 0);
             throughput.limits().pause_micros / 1_000
         });
-        assert_eq!(pauses, [2, 16, 50, 2]);
+        assert_eq!(pauses, [2, 24, 50, 2]);
     }
 
     #[test]

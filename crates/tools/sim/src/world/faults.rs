@@ -170,7 +170,7 @@ impl World {
     }
 
     fn fail_over(&mut self, leaderless_us_max: u64) {
-        if !self.quorum.is_active() {
+        if !self.quorum.is_active() || super::transfers::needs_quorum(self) {
             return;
         }
         let World { quorum, chance, .. } = self;

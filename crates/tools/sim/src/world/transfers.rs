@@ -6,7 +6,7 @@ use klamm_replica::Acks;
 use klamm_types::BrokerId;
 
 use super::World;
-use crate::broker::Process;
+use crate::broker::{Broker, Process};
 
 /// How long a producer with `acks=1` may wait while its partition has a leader and a controller is active.
 const WAIT_MAX_MS: i64 = 2_000;
@@ -36,6 +36,17 @@ pub(super) fn gives_up_on_quorum(world: &World, id: BrokerId) -> bool {
     world.scenario.is_graceful
         && !world.quorum.is_active()
         && world.broker(id).process.as_ref().is_some_and(has_waited)
+}
+
+/// Whether the quorum of a graceful run has yet to commit the topic, or to fence a broker that has stopped without it.
+pub(super) fn needs_quorum(world: &World) -> bool {
+    let image = world.quorum.image(world.quorum.committed());
+    let has_left = |broker: &Broker| {
+        let epoch = broker.process.as_ref().and_then(|process| process.epoch);
+        image.cluster.broker(broker.id).is_some_and(|known| !known.fenced && Some(known.epoch) != epoch)
+    };
+    world.scenario.is_graceful
+        && (image.topics.topics().next().is_none() || world.brokers.iter().any(has_left))
 }
 
 /// Asserts `transfer-is-bounded`.
