@@ -21,8 +21,7 @@ const BACKLOG_BYTES_MIN: u64 = 8 << 20;
 const STEP_BYTES_MIN: u64 = 640 << 10;
 /// With smaller writebacks of cached logs, a volume would run out of IOPS before it runs out of bytes.
 const WRITE_BACK_BYTES_MIN: u64 = 64 << 10;
-/// An fsync of a segment costs about this many operations of the volume, and this many bytes of the file system's own.
-const SYNC_OPERATIONS: u64 = 3;
+/// An fsync of a segment costs about this many bytes of the file system's own.
 const SYNC_OVERHEAD_BYTES: u64 = 8 << 10;
 /// Near a stated cap, small flushes wait as long as the volume needs for this many bytes.
 const GATHERED_BYTES: u64 = 256 << 10;
@@ -185,12 +184,10 @@ impl Throughput {
     }
 
     /// The journal can use half of the throughput. Flushes with an fsync each get less than that if the file system's own
-    /// bytes exceed theirs, or if they use up the IOPS.
+    /// bytes exceed theirs, or if they use up the IOPS. Parallel fsyncs share their commits, so each needs about one operation.
     fn journal_bytes_near_cap(&self) -> u64 {
         let Rating { bytes_per_second, iops } = self.rating;
-        let for_iops = bytes_per_second
-            .zip(iops)
-            .and_then(|(bytes, iops)| (bytes / 2 * SYNC_OPERATIONS).checked_div(iops));
+        let for_iops = bytes_per_second.zip(iops).and_then(|(bytes, iops)| (bytes / 2).checked_div(iops));
         for_iops.unwrap_or(0).max(SYNC_OVERHEAD_BYTES)
     }
 
@@ -352,6 +349,6 @@ mod tests {
             saturate(&mut throughput, 25, 1, 3_000);
             throughput.limits().journal_bytes >> 10
         };
-        assert_eq!([None, Some(30_000), Some(3_000), Some(600)].map(journal_kib), [8, 8, 12, 64]);
+        assert_eq!([None, Some(30_000), Some(3_000), Some(600)].map(journal_kib), [8, 8, 8, 21]);
     }
 }
