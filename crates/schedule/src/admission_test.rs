@@ -90,7 +90,7 @@ fn followers_in_the_isr_go_first_and_starve_nobody() {
     let mut volume = Volume::new(BOUND, &writers.concat());
     volume.run(4_000);
     let [in_sync, producers, catch_up] = writers.map(|writers| volume.mib_of(writers[0].0));
-    assert!(in_sync > 3_400 && producers > 380 && catch_up > 80, "{in_sync}, {producers}, {catch_up}");
+    assert!(in_sync > 3_300 && producers > 520 && catch_up > 125, "{in_sync}, {producers}, {catch_up}");
     assert!(volume.backlog.unwritten_bytes <= BOUND * 3 / 2 + MIB);
 }
 
