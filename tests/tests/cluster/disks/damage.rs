@@ -120,7 +120,9 @@ async fn wait_repaired(cluster: &Cluster, id: u16, segments: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_that_are_damaged_in_different_places_repair_each_other() {
-    let mut cluster = Cluster::start(&three().combined()).await.unwrap();
+    // Broker 1 must still lead when its files are read. The restarted quorum waits for its election timeout.
+    let spec = three().with_long_timeouts().with("controller.quorum.election.timeout.ms", "1000");
+    let mut cluster = Cluster::start(&spec.combined()).await.unwrap();
     fill(&cluster, &[1, 2, 3]).await;
     let sound = [0, 3, 6, 9].map(|base| fs::read(segment(&cluster, 1, base)).unwrap());
 
