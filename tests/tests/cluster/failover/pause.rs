@@ -169,10 +169,16 @@ async fn hold_until_replaced(mut cluster: Cluster, held: u16) {
 
 /// Sends a request with `acks=1` to a paused leader, and lets it continue when another broker leads.
 async fn hold_leader_until_replaced(cluster: &mut Cluster, held: u16) {
-    let view = agreed(cluster).await;
     let other = held % 3 + 1;
-    let (topic_id, partitions) = view.topics["orders"].clone();
-    let led = partitions.values().find(|partition| partition.leader_id == i32::from(held)).unwrap().clone();
+    // A stall of the machine may have had the broker fenced already.
+    let leads = wait_for("the broker leads a partition", 30 * SECOND, async || {
+        let (topic_id, partitions) = agreed(cluster).await.topics["orders"].clone();
+        if let Some(led) = partitions.values().find(|partition| partition.leader_id == i32::from(held)) {
+            return Ok((topic_id, led.clone()));
+        }
+        Err(format!("{:?}", cluster.admin().elect_leaders(false, None).await))
+    });
+    let (topic_id, led) = leads.await.unwrap();
 
     let stale = Connection::open(cluster.endpoint(held), &ClientOptions::default()).await.unwrap();
     cluster.node(held).pause().unwrap();
