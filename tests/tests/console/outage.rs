@@ -9,7 +9,8 @@ use super::forms::{Session, between};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_down_is_named_and_still_gets_replicas() {
-    let mut cluster = Cluster::start(&ClusterSpec::default()).await.unwrap();
+    // Only the killed broker may be offline.
+    let mut cluster = Cluster::start(&ClusterSpec::default().with_long_timeouts()).await.unwrap();
     cluster.wait_ready().await.unwrap();
     let lost = cluster.active_controller().await.unwrap() % 3 + 1;
     let browser = Browser::without_history(vec![cluster.endpoint(lost % 3 + 1)]).await;

@@ -36,7 +36,9 @@ fn metadata_of(topic: &str) -> MetadataRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replication_recovery_and_compaction_need_no_memory_of_clients() {
+    // Broker 1 must lead throughout.
     let spec = ClusterSpec::default()
+        .with_long_timeouts()
         .with("socket.request.max.bytes", &REQUEST_BYTES.to_string())
         .with("queued.max.request.bytes", &(16 * REQUEST_BYTES).to_string())
         .with("klamm.connection.read.timeout.ms", "3600000")
