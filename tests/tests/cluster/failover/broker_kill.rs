@@ -57,13 +57,18 @@ async fn run(spec: &ClusterSpec, kills: usize, partitions: i32) -> Distribution 
         let victim = victim.unwrap();
         let led = led_by(&view, victim);
         assert!(!led.is_empty(), "node {victim} leads nothing");
-        let viewer = Viewer::open(cluster.endpoint(active)).await.unwrap();
+        let mut viewer = Viewer::open(cluster.endpoint(active)).await.unwrap();
         sleep(BRAKE).await;
 
         let moment = Instant::now();
         cluster.node(victim).send_kill().unwrap();
         let finished = wait_for("new leaders", 30 * SECOND, async || {
-            let view = viewer.look().await?;
+            let view = viewer.look().await;
+            // If the third node stalls too, this one is isolated and closes its clients' connections.
+            if view.is_err() {
+                viewer = Viewer::open(cluster.endpoint(active)).await?;
+            }
+            let view = view?;
             for (name, partition, epoch) in &led {
                 let now = view.topics.get(name).and_then(|(_, partitions)| partitions.get(partition));
                 let now = now.ok_or("the topic is gone")?;

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use klamm_tests::cluster::Cluster;
+use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::distribution::Distribution;
 use tokio::time::Instant;
 
@@ -48,8 +48,12 @@ async fn run(kills: usize, topics: usize) -> Distribution {
         digests.collect(&cluster).await;
     }
     let changes = changes.stop().await;
-    digests.settle(&cluster).await;
-    assert!(digests.compared >= 2, "{digests:?}");
+    // An ISR change or a fencing can advance the offset between the reads of two nodes.
+    let compared = wait_for("two comparisons of digests", 60 * SECOND, async || {
+        digests.settle(&cluster).await;
+        if digests.compared >= 2 { Ok(()) } else { Err(format!("{digests:?}")) }
+    });
+    compared.await.unwrap();
     let view = views::agreed(&cluster).await;
     assert_eq!(view.topics.keys().filter(|name| name.starts_with("before-")).count(), topics);
     check(&changes, &view);

@@ -4,13 +4,13 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_client::{ClientOptions, Connection};
+use klamm_client::{ClientOptions, Connection, NewTopic};
 use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::{ApiKey, ErrorCode, Records};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_tests::cluster::{Cluster, wait_for};
-use klamm_tests::rounds;
+use klamm_tests::{rounds, setup};
 use klamm_types::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -148,7 +148,7 @@ async fn start_with_endless_sessions() -> Cluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_leader_of_an_idle_cluster_is_replaced_within_its_session() {
     let mut cluster = start_with_endless_sessions().await;
-    create(&cluster.admin(), "orders", 6).await;
+    create_orders(&cluster).await;
     agreed(&cluster).await;
     for id in cluster.ids() {
         let idle = wait_for("an idle broker", 120 * SECOND, async || {
@@ -162,8 +162,15 @@ async fn a_silent_leader_of_an_idle_cluster_is_replaced_within_its_session() {
     hold_leader_until_replaced(&mut cluster, held).await;
 }
 
+/// Makes each broker the preferred leader of two partitions. The controller would skip one that is fenced just then.
+async fn create_orders(cluster: &Cluster) {
+    let replicas = |first: u16| (first..first + 3).map(|index| broker(index % 3 + 1)).collect::<Vec<_>>();
+    let topic = NewTopic { assignment: (0..6).map(replicas).collect(), ..NewTopic::named("orders") };
+    setup::create_topic(&cluster.admin(), topic).await;
+}
+
 async fn hold_until_replaced(mut cluster: Cluster, held: u16) {
-    create(&cluster.admin(), "orders", 6).await;
+    create_orders(&cluster).await;
     hold_leader_until_replaced(&mut cluster, held).await;
 }
 
@@ -187,16 +194,17 @@ async fn hold_leader_until_replaced(cluster: &mut Cluster, held: u16) {
     let request = produce(topic_id, led.partition_index);
     let answer = stale.start(&request, version, 60 * SECOND).await.unwrap();
 
-    let viewer = Viewer::open(cluster.endpoint(other)).await.unwrap();
+    // If the third node stalls too, the other one is isolated and closes its clients' connections.
     wait_for("another leader", 30 * SECOND, async || {
-        let view = viewer.look().await?;
+        let view = Viewer::open(cluster.endpoint(other)).await?.look().await?;
         let now = &view.topics["orders"].1[&led.partition_index];
         if now.leader_id >= 0 && now.leader_id != led.leader_id { Ok(()) } else { Err(format!("{now:?}")) }
     })
     .await
     .unwrap();
     let admin = klamm_client::Admin::new(cluster.client_at(other));
-    let brokers = admin.describe_cluster().await.unwrap().brokers;
+    let describe = async || admin.describe_cluster().await.map_err(|error| error.to_string());
+    let brokers = wait_for("the other node responds", 30 * SECOND, describe).await.unwrap().brokers;
     let description = brokers.iter().find(|description| description.id == broker(held));
     assert!(description.is_none_or(|description| description.is_fenced), "{brokers:?}");
 

@@ -26,8 +26,12 @@ async fn a_stuck_controller_hands_over_and_then_exits() {
     let end = cluster.node(stuck).ended(120 * SECOND).await.unwrap_err().to_string();
     assert!(end.contains("exit status: 1") && end.contains("threads klamm-control"), "{end}");
     let logs: String = cluster.ids().map(|id| cluster.node(id).log_end(10_000) + "\n").collect();
-    let time_of = |text| logs.lines().filter(|line| line.contains(text)).max().unwrap();
-    assert!(time_of("became the active controller") < time_of("this node is still stuck"), "{logs}");
+    // Lines begin with their time. A stall of the successor may cause another election after the exit.
+    let own_log = cluster.node(stuck).log_end(10_000);
+    let is_election = |line: &&str| line.contains("became the active controller");
+    let elected = own_log.lines().filter(is_election).max();
+    let exited = own_log.lines().find(|line| line.contains("this node is still stuck")).unwrap();
+    assert!(logs.lines().filter(is_election).any(|line| elected < Some(line) && line < exited), "{logs}");
     create_with(&klamm_client::Admin::new(cluster.client_at(stuck % 3 + 1)), "after", 1, 2).await;
 }
 

@@ -63,7 +63,7 @@ async fn librdkafka_loses_no_record_that_it_sends_before_a_partition_takes_any()
     let test = "librdkafka_loses_no_record_that_it_sends_before_a_partition_takes_any";
     let python = tokio::task::spawn_blocking(tools::PythonEnvironment::confluent_kafka);
     let Some(python) = skip::unless(test, python.await.unwrap()) else { return };
-    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let mut cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     let admin = cluster.admin();
     create(&admin, "orders", 1).await;
     let gone = crate::cluster::follower(&cluster).await;
