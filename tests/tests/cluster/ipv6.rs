@@ -20,6 +20,7 @@ for id in 1 2 3; do
     --override "listeners=PLAINTEXT://:9${id}92,CONTROLLER://:9${id}93" \
     --override "advertised.listeners=PLAINTEXT://[::1]:9${id}92" \
     --override controller.listener.names=CONTROLLER --override "controller.quorum.voters=$voters" \
+    --override broker.session.timeout.ms=30000 \
     --override klamm.cluster.id=only-six --override "log.dirs=$HOME_OF_NODES/$id" >"$HOME_OF_NODES/$id.log" 2>&1 &
 done
 "$KLAMM" cluster health --wait 60 --brokers 3 --bootstrap-server '[::1]:9192,[::1]:9292,[::1]:9392'

@@ -27,18 +27,21 @@ const NODES: [u16; 3] = [1, 2, 3];
 /// No follower leaves an in-sync set for its lag alone.
 const SETTINGS: &str = "min.insync.replicas=2\ndefault.replication.factor=3\nreplica.lag.time.max.ms=3600000\n\
                         transaction.state.log.num.partitions=3\nklamm.leader.rebalance.settle.ms=1000\n";
+/// Pings still find a cut link, but a stall of a second replaces no broker and no active controller.
+const SLOW_FAILOVER: &str =
+    "klamm.broker.silence.timeout.ms=2500\ncontroller.quorum.election.timeout.ms=3000\n";
 
 #[tokio::test]
 async fn a_cut_between_two_brokers_stops_neither_partitions_nor_transactions() {
     let Some(namespace) = Namespace::enter() else { return };
-    under_load(namespace, cut_pair).await;
+    under_load(namespace, SLOW_FAILOVER, cut_pair).await;
 }
 
 #[ignore = "asserts times, so it needs an idle machine"]
 #[tokio::test]
 async fn a_cut_between_two_brokers_stalls_clients_for_at_most_three_seconds() {
     let Some(namespace) = Namespace::enter() else { return };
-    let stall = under_load(namespace, async |hosts, load| {
+    let stall = under_load(namespace, "", async |hosts, load| {
         for _ in 0..3 {
             cut_pair(hosts, load).await;
         }
@@ -55,7 +58,7 @@ async fn a_cut_between_two_brokers_stalls_clients_for_at_most_three_seconds() {
 #[tokio::test]
 async fn a_firewall_that_forgets_connections_stalls_clients_for_at_most_two_seconds() {
     let Some(namespace) = Namespace::enter() else { return };
-    let stall = under_load(namespace, async |hosts, load| {
+    let stall = under_load(namespace, "", async |hosts, load| {
         for _ in 0..5 {
             hosts.router().forget_connections();
             sleep(4 * SECOND).await;
@@ -70,7 +73,7 @@ async fn a_firewall_that_forgets_connections_stalls_clients_for_at_most_two_seco
 #[tokio::test]
 async fn a_long_link_that_loses_packets_fences_no_node() {
     let Some(namespace) = Namespace::enter() else { return };
-    under_load(namespace, async |hosts, load| {
+    under_load(namespace, "", async |hosts, load| {
         hosts.router().degrade(Duration::from_millis(80), 5);
         sleep(120 * SECOND).await;
         load.goes_on().await;
@@ -84,7 +87,7 @@ async fn a_long_link_that_loses_packets_fences_no_node() {
 #[tokio::test]
 async fn the_reports_of_a_node_that_was_cut_off_fence_no_other_node() {
     let Some(namespace) = Namespace::enter() else { return };
-    let hosts = start(namespace).await;
+    let hosts = start(namespace, "").await;
     let mut chance = SplitMix64::new(1);
     for round in 0..15 {
         let victim = if round % 2 == 0 { active_controller(&hosts).await } else { NODES[round % 3] };
@@ -200,8 +203,12 @@ impl Load {
 }
 
 /// Runs `faults` while plain and transactional producers write, checks the logs, and returns the longest stall.
-async fn under_load(namespace: Namespace, faults: impl AsyncFnOnce(&mut Hosts, &Load)) -> Duration {
-    let mut hosts = start(namespace).await;
+async fn under_load(
+    namespace: Namespace,
+    timeouts: &str,
+    faults: impl AsyncFnOnce(&mut Hosts, &Load),
+) -> Duration {
+    let mut hosts = start(namespace, timeouts).await;
     let client = hosts.client();
     let orders = create(&Admin::new(client.clone()), "orders", 6).await;
     let copies = create_assigned(&hosts, "copies", &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]).await;
@@ -249,8 +256,9 @@ async fn under_load(namespace: Namespace, faults: impl AsyncFnOnce(&mut Hosts, &
 }
 
 /// Three nodes, each with a partition of its own, whose leader epoch shows whether the node was fenced.
-async fn start(namespace: Namespace) -> Hosts {
-    let hosts = Hosts::start(namespace, &NODES, &NODES, SETTINGS).await.unwrap();
+async fn start(namespace: Namespace, timeouts: &str) -> Hosts {
+    let settings = format!("{SETTINGS}{timeouts}");
+    let hosts = Hosts::start(namespace, &NODES, &NODES, &settings).await.unwrap();
     create_assigned(&hosts, "single", &[&[1], &[2], &[3]]).await;
     hosts
 }

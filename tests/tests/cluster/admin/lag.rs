@@ -4,7 +4,8 @@ use std::process::Stdio;
 
 use bytes::Bytes;
 use klamm_client::{
-    Acks, ConfigOperation, ConfigResource, NewTopic, NodeAddress, OwnedRecord, Producer, ProducerOptions,
+    Acks, Admin, ConfigOperation, ConfigResource, NewTopic, NodeAddress, OwnedRecord, Producer,
+    ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::binary;
@@ -14,6 +15,7 @@ use klamm_types::{Timestamp, TopicPartition};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
+use crate::cluster::disks::three_without_pings;
 use crate::cluster::{SECOND, broker, create, create_with, three};
 
 const RECORDS: u64 = 12;
@@ -48,9 +50,20 @@ async fn produce(cluster: &Cluster, leader: u16, partition: &TopicPartition) {
     }
 }
 
+/// Waits until the broker `asked` reports the broker `id` as fenced.
+async fn until_fenced(cluster: &Cluster, asked: u16, id: u16) {
+    let fenced = wait_for("the broker is fenced", 60 * SECOND, async || {
+        let admin = Admin::new(cluster.client_at(asked));
+        let brokers = admin.describe_cluster().await.map_err(|error| error.to_string())?.brokers;
+        let is_fenced = brokers.iter().any(|node| node.id == broker(id) && node.is_fenced);
+        if is_fenced { Ok(()) } else { Err(format!("{brokers:?}")) }
+    });
+    fenced.await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_held_lags_until_it_goes_on() {
-    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let mut cluster = Cluster::start(&three_without_pings()).await.unwrap();
     let admin = cluster.admin();
     let orders = create(&admin, "orders", 1).await;
     let topic = admin.wait_for_leaders("orders").await.unwrap();
@@ -78,6 +91,7 @@ async fn a_follower_that_is_held_lags_until_it_goes_on() {
 
     cluster.node(held).pause().unwrap();
     produce(&cluster, leader, &orders[0]).await;
+    until_fenced(&cluster, leader, held).await;
     let labels = format!("{{topic=\"orders\",partition=\"0\",replica=\"{held}\"}}");
     wait_for("the metrics name the follower", 30 * SECOND, async || {
         let records = metric(&admin_at, &format!("klamm_broker_replica_lag_records{labels}")).await?;
@@ -145,6 +159,8 @@ async fn partitions_without_a_leader_and_elections_are_counted() {
         assert_eq!(metric(&at, "klamm_controller_fenced_brokers").await, Ok(1));
     }
     let at = cluster.endpoint(survivors[0]);
+    // The broker may apply the change later than the controller of its node.
+    until_fenced(&cluster, survivors[0], killed).await;
     let text = describe(&at, &["--unavailable"]).await.unwrap();
     assert!(text.contains("1 without a leader") && text.contains("NO LEADER"), "{text}");
     assert!(text.contains("single") && !text.contains("orders"), "{text}");
@@ -180,7 +196,7 @@ async fn until_short(cluster: &Cluster, expected: [u64; 5]) {
 
 #[tokio::test]
 async fn what_is_short_of_replicas_is_counted_where_it_is_led() {
-    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let mut cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     let admin = cluster.admin();
     let assignment = [[1, 2, 3], [1, 3, 2]].map(|replicas| replicas.map(broker).to_vec()).to_vec();
     let topic = NewTopic { assignment, ..NewTopic::named("orders") };

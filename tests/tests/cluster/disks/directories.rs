@@ -99,10 +99,23 @@ async fn assert_metrics(cluster: &Cluster, hurt: u16, lost: &BTreeSet<i32>) {
     assert_eq!(metric(&at, "klamm_broker_offline_replicas").await, Ok(count));
     assert_eq!(metric(&at, "klamm_broker_offline_log_dirs").await, Ok(1));
     for id in cluster.ids() {
-        let at = cluster.admin_endpoint(id);
-        assert_eq!(metric(&at, "klamm_controller_offline_replicas").await, Ok(count), "node {id}");
-        assert_eq!(metric(&at, "klamm_controller_fenced_brokers").await, Ok(0), "node {id}");
+        until_controller_counts(cluster, id, count).await;
     }
+}
+
+/// Waits until a controller counts `offline` replicas and no fenced broker. It may apply a change later than the brokers.
+async fn until_controller_counts(cluster: &Cluster, id: u16, offline: u64) {
+    let at = cluster.admin_endpoint(id);
+    let counted = wait_for("the controller counts the offline replicas", 30 * SECOND, async || {
+        let replicas = metric(&at, "klamm_controller_offline_replicas").await?;
+        let fenced = metric(&at, "klamm_controller_fenced_brokers").await?;
+        if (replicas, fenced) == (offline, 0) {
+            Ok(())
+        } else {
+            Err(format!("node {id}: {replicas} offline replicas, {fenced} fenced brokers"))
+        }
+    });
+    counted.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -162,7 +175,6 @@ async fn a_directory_that_goes_away_takes_its_replicas_along_and_no_others() {
     cluster.node(hurt).restart().unwrap();
     cluster.wait_ready().await.unwrap();
     until_lost(&cluster, broker(hurt), &BTreeSet::new()).await;
-    let shown = metric(&cluster.admin_endpoint(hurt), "klamm_controller_offline_replicas").await;
-    assert_eq!(shown, Ok(0));
+    until_controller_counts(&cluster, hurt, 0).await;
     assert_nothing_lost(&client, &ledger).await;
 }

@@ -11,7 +11,8 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::setup;
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
-use crate::cluster::{SECOND, broker, three};
+use super::three_without_pings;
+use crate::cluster::{SECOND, broker};
 
 async fn write(client: &Client, at: &TopicPartition, count: usize) {
     let producer = Producer::new(client.clone(), ProducerOptions::default());
@@ -32,7 +33,8 @@ async fn end(client: &Client, at: &TopicPartition) -> Result<Option<Offset>, Str
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_follower_still_has_outlives_the_disks_of_those_in_sync() {
     // The metadata log, with the votes, is elsewhere.
-    let mut cluster = Cluster::start(&three().with("metadata.log.dir", "metadata")).await.unwrap();
+    let spec = three_without_pings().with("metadata.log.dir", "metadata");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     let (client, admin) = (cluster.client(), cluster.admin());
     let topic = NewTopic { assignment: vec![[1, 2, 3].map(broker).to_vec()], ..NewTopic::named("orders") };
     setup::create_topic(&admin, topic).await;

@@ -18,8 +18,9 @@ use klamm_tests::{ports, replicas};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use super::directories::until_written;
+use super::three_without_pings;
 use crate::cluster::admin::verbs::Verbs;
-use crate::cluster::{SECOND, broker, three};
+use crate::cluster::{SECOND, broker};
 
 /// Three nodes, and a topic whose partitions node 1 leads if it can.
 struct Scene {
@@ -32,7 +33,7 @@ struct Scene {
 impl Scene {
     async fn start(partitions: usize) -> Self {
         // The votes stay where they are: a restored controller is another matter.
-        let spec = three().with("metadata.log.dir", "metadata");
+        let spec = three_without_pings().with("metadata.log.dir", "metadata");
         let cluster = Cluster::start(&spec.combined()).await.unwrap();
         let admin = cluster.admin();
         let assignment = vec![[1, 2, 3].map(broker).to_vec(); partitions];

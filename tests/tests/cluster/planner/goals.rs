@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{column, status, until_readyz, until_status};
 use crate::cluster::admin::verbs::Verbs;
-use crate::cluster::{SECOND, create, create_with, follower, three};
+use crate::cluster::{SECOND, create, create_with, three};
 
 async fn assert_refused(verbs: &Verbs, line: &str, reason: &str) {
     let before = status(verbs).await;
@@ -104,6 +104,8 @@ async fn a_cordoned_broker_gets_no_replicas(cluster: &Cluster) {
 #[tokio::test]
 async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with_default_timeouts().combined();
+    // A stall must not fence the broker that takes over, and the restarts wait for the old sessions to expire.
+    let spec = spec.with("klamm.broker.silence.timeout.ms", "0");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     create_with(&cluster.admin(), "orders", 2, 1).await;
     Verbs::at(&cluster, 1).rows("topic produce orders --value kept").await;
@@ -140,7 +142,7 @@ async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
 async fn a_vote_stays_while_a_voter_that_has_just_died_would_be_needed() {
     let mut cluster = Cluster::start(&three().combined()).await.unwrap();
     let active = cluster.active_controller().await.unwrap();
-    let dead = follower(&cluster).await;
+    let dead = cluster.ids().find(|id| *id != active).unwrap();
     let verbs = Verbs::at(&cluster, active);
     let leaving = 6 - active - dead;
     cluster.node(dead).kill().unwrap();
