@@ -22,7 +22,7 @@ const ADD_PARTITIONS: i16 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_is_overdue_until_its_partition_has_a_leader_again() {
-    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let mut cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     let (admin, client) = (cluster.admin(), cluster.client());
     let topic = NewTopic { assignment: vec![vec![BrokerId(3)]], ..NewTopic::named(TOPIC) };
     setup::create_topic(&admin, topic).await;
@@ -38,7 +38,7 @@ async fn a_transaction_is_overdue_until_its_partition_has_a_leader_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_client_of_a_transaction_is_known_to_the_next_coordinator() {
-    let mut cluster = Cluster::start(&three()).await.unwrap();
+    let mut cluster = Cluster::start(&three().with_long_timeouts()).await.unwrap();
     create(&cluster, &[TOPIC], 1, 3).await;
     let admin = cluster.admin();
     begin(&admin, &init_producer(admin.cluster(), ID, 900_000).await).await;

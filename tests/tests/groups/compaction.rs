@@ -25,7 +25,9 @@ const VALUE_BYTES: usize = 20_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_newest_record_of_each_key_survives_on_every_replica() {
+    // Broker 1 must lead until it is killed.
     let spec = three()
+        .with_long_timeouts()
         .with("log.cleaner.backoff.ms", "100")
         .with("log.retention.check.interval.ms", "200")
         .with("auto.leader.rebalance.enable", "false");

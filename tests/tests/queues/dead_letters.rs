@@ -93,7 +93,9 @@ pub(crate) async fn create_topic(admin: &Admin, name: &str, partitions: i32, set
 
 /// A node whose topic has records with these values.
 async fn start(node_count: u16, values: &[Bytes]) -> Cluster {
-    let cluster = Cluster::start(&nodes(node_count)).await.unwrap();
+    // A share session needs its leader to stay. A restarted quorum waits for its election timeout.
+    let spec = nodes(node_count).with_long_timeouts().with("controller.quorum.election.timeout.ms", "1000");
+    let cluster = Cluster::start(&spec).await.unwrap();
     fill(&cluster, values).await;
     cluster
 }

@@ -163,7 +163,8 @@ async fn advice_for(cluster: &Cluster, code: &str) -> String {
 
 #[tokio::test]
 async fn stray_logs_go_with_their_erased_topic_or_on_request() {
-    let mut cluster = Cluster::start(&ClusterSpec { nodes: 3, ..ClusterSpec::default() }).await.unwrap();
+    let spec = ClusterSpec { nodes: 3, ..ClusterSpec::default() }.with_long_timeouts();
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     let home = [cluster.home(3)];
     let topics = [("seen", "seen-value"), ("missed", "missed-value"), ("kept", "kept-value")];
     for (name, value) in topics {

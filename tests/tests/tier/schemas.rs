@@ -8,7 +8,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
-use klamm_client::{BrokerAlarm, NewTopic, OwnedRecord, Producer, ProducerOptions};
+use klamm_client::{
+    BrokerAlarm, ConfigOperation, ConfigResource, NewTopic, OwnedRecord, Producer, ProducerOptions,
+};
+use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::http::Http;
 use klamm_tests::node_process::binary;
@@ -19,7 +22,9 @@ use klamm_types::{BrokerId, SplitMix64, TopicPartition};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use crate::tier::replicas::reassign;
 use crate::tier::restore::{restore, start_all, stated_end, until_uploaded, wipe};
+use crate::tier::topic::{Topic, until};
 use crate::tier::{PATIENCE, nodes};
 
 /// Not the default, which is copied by its name.
@@ -28,7 +33,7 @@ const BACKUP_INTERVAL_MS: u64 = 200;
 const SCHEMA_INTERVAL: Duration = Duration::from_millis(250);
 
 fn spec(count: u16, store: &TestStore) -> ClusterSpec {
-    let spec = nodes(count, store).with_registry().with("klamm.registry.topic", SCHEMAS);
+    let spec = nodes(count, store).with_long_timeouts().with_registry().with("klamm.registry.topic", SCHEMAS);
     spec.with("klamm.remote.backup.interval.ms", &BACKUP_INTERVAL_MS.to_string())
         .with("klamm.remote.upload.interval.ms", "100")
         // Broker 1 uploads the records more often than broker 2 copies their schemas.
@@ -103,6 +108,26 @@ async fn copy_store(store: &TestStore, name: &str) -> PathBuf {
     }
 }
 
+/// Removes the replicas that the schemas get after ten seconds. The cordons keep them from coming back.
+async fn keep_schemas_only_on_broker_2(cluster: &Cluster, store: &TestStore) {
+    let admin = cluster.admin();
+    let others = [BrokerId(1), BrokerId(3)];
+    let cordon = [("cordoned.log.dirs".to_owned(), ConfigOperation::Set("*".to_owned()))];
+    for broker in others {
+        admin.alter_configs(&ConfigResource::Broker(broker), &cordon).await.unwrap();
+    }
+    for broker in others {
+        let probe = [NewTopic { assignment: vec![vec![broker]], ..NewTopic::named("probe") }];
+        until("the broker takes no replicas", async || {
+            let (_, checked) = admin.create_topics(&probe, true).await.unwrap().remove(0);
+            checked.is_err_and(|error| error.code == ErrorCode::InvalidReplicaAssignment)
+        })
+        .await;
+    }
+    let schemas = Topic::open(cluster, store, SCHEMAS).await;
+    reassign(cluster, &schemas, &[2]).await;
+}
+
 /// The store has no current copy of schemas that have no leader, so no backup is made, and an alarm says why.
 async fn backups_stop_without_the_schemas(cluster: &mut Cluster) {
     cluster.node(2).kill().unwrap();
@@ -141,6 +166,7 @@ async fn copies_under_load(store: &TestStore, count: usize) -> (Vec<PathBuf>, To
         copies
     };
     let (copies, highest_id) = tokio::join!(copying, write_until_stopped(&cluster, &at, &is_stopped));
+    keep_schemas_only_on_broker_2(&cluster, store).await;
     backups_stop_without_the_schemas(&mut cluster).await;
     (copies, at, highest_id)
 }

@@ -69,7 +69,10 @@ fn segment(cluster: &Cluster, node: u16, partition: &str) -> Option<Vec<u8>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undelete_after_kills_a_replaced_broker_and_a_new_topic_gives_the_same_bytes() {
     let store = TestStore::directory().unwrap();
-    let mut cluster = Cluster::start(&with_grace(3, &store).with("min.insync.replicas", "2")).await.unwrap();
+    // A stall must not remove node 2 from the ISR. Long timeouts would delay the wiped node by 30 s.
+    let spec =
+        with_grace(3, &store).with("min.insync.replicas", "2").with("klamm.broker.silence.timeout.ms", "0");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
     let tiered = Topic::create(&cluster, &store, "tiered", &TRIMMED).await;
     let settings = [("remote.storage.enable", "false"), ("retention.ms", "987654321")];
