@@ -2,8 +2,9 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use klamm_client::{Admin, NewTopic, TopicView};
-use klamm_types::{Timestamp, TopicName, TopicPartition};
+use klamm_client::{Admin, ConfigOperation, ConfigResource, NewTopic, TopicView};
+use klamm_protocol::ErrorCode;
+use klamm_types::{BrokerId, Timestamp, TopicName, TopicPartition};
 
 use crate::cluster::{Cluster, wait_for};
 
@@ -34,6 +35,22 @@ pub async fn create_topic(admin: &Admin, topic: NewTopic) -> Vec<TopicPartition>
     let view = admin.wait_for_leaders(name.as_str()).await;
     let view = view.unwrap_or_else(|error| panic!("the leaders of {name}: {error}"));
     view.partitions.iter().map(|view| TopicPartition::new(name.clone(), view.partition)).collect()
+}
+
+/// Keeps brokers from getting new replicas, such as those that the internal topics get after ten seconds.
+pub async fn cordon(admin: &Admin, brokers: &[BrokerId]) {
+    let change = [("cordoned.log.dirs".to_owned(), ConfigOperation::Set("*".to_owned()))];
+    for &broker in brokers {
+        let changed = admin.alter_configs(&ConfigResource::Broker(broker), &change).await;
+        changed.unwrap_or_else(|error| panic!("cordon broker {broker}: {error}"));
+        let probe = [NewTopic { assignment: vec![vec![broker]], ..NewTopic::named("probe") }];
+        let is_refused = async || match admin.create_topics(&probe, true).await.as_deref() {
+            Ok([(_, Err(error))]) if error.code == ErrorCode::InvalidReplicaAssignment => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        let refused = wait_for("the broker takes no replicas", CATCH_UP_TIME_MAX, is_refused).await;
+        refused.unwrap_or_else(|error| panic!("broker {broker}: {error}"));
+    }
 }
 
 /// Waits until each partition of a topic has a leader and three replicas in sync.

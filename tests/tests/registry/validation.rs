@@ -33,14 +33,18 @@ fn strategy_class(strategy: &str) -> String {
 }
 
 /// Starts three nodes. Node 1 leads the validated topics, the tests register schemas at node 2, and node 3
-/// has the only replica of the registry's topic.
+/// leads the registry's topic.
 async fn three_nodes() -> Cluster {
     let spec = ClusterSpec::default().with_long_timeouts().with("transaction.state.log.num.partitions", "1");
     let cluster = start(spec).await;
+    create_schemas_topic(&cluster).await;
+    cluster
+}
+
+async fn create_schemas_topic(cluster: &Cluster) {
     let configs = setup::configs(&[("cleanup.policy", "compact")]);
     let topic = NewTopic { assignment: vec![vec![BrokerId(3)]], configs, ..NewTopic::named(TOPIC) };
     setup::create_topic(&cluster.admin(), topic).await;
-    cluster
 }
 
 /// Registers a schema whose values have no bytes, and returns its id. Each `number` gives another schema.
@@ -68,7 +72,7 @@ async fn alarm(cluster: &Cluster) -> Option<String> {
 
 #[tokio::test]
 async fn brokers_refuse_records_without_a_schema_of_their_subject() {
-    let mut cluster = three_nodes().await;
+    let cluster = three_nodes().await;
     steps!(&cluster;
         upgrade::the_feature_cannot_be_lowered,
         formats::each_format_is_checked_with_each_strategy,
@@ -79,7 +83,6 @@ async fn brokers_refuse_records_without_a_schema_of_their_subject() {
         a_bad_record_does_not_enter_its_transaction,
         internal_topics_refuse_the_settings,
     );
-    nothing_unchecked_is_appended_without_a_leader_of_the_schemas(&mut cluster).await;
 }
 
 async fn the_subject_decides_with_its_alias_and_deleted_versions(cluster: &Cluster) {
@@ -187,8 +190,12 @@ async fn internal_topics_refuse_the_settings(cluster: &Cluster) {
     assert!(error.contains("TopicRecordNameStrategy"), "{error}");
 }
 
-async fn nothing_unchecked_is_appended_without_a_leader_of_the_schemas(cluster: &mut Cluster) {
+#[tokio::test]
+async fn nothing_unchecked_is_appended_without_a_leader_of_the_schemas() {
+    let cluster = &mut start(ClusterSpec::default().with_long_timeouts()).await;
     let sender = Sender::create(cluster, "outage", &[VALUES]).await;
+    setup::cordon(&cluster.admin(), &[BrokerId(1), BrokerId(2)]).await;
+    create_schemas_topic(cluster).await;
     let known = register(&Api::of(cluster, 2), "outage-value", 30).await;
     sender.assert_accepts(Record::from_id(known, b"0")).await;
     // This id is registered for the topic only after the outage.

@@ -8,10 +8,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
-use klamm_client::{
-    BrokerAlarm, ConfigOperation, ConfigResource, NewTopic, OwnedRecord, Producer, ProducerOptions,
-};
-use klamm_protocol::ErrorCode;
+use klamm_client::{BrokerAlarm, NewTopic, OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::http::Http;
 use klamm_tests::node_process::binary;
@@ -24,7 +21,7 @@ use tokio::time::sleep;
 
 use crate::tier::replicas::reassign;
 use crate::tier::restore::{restore, start_all, stated_end, until_uploaded, wipe};
-use crate::tier::topic::{Topic, until};
+use crate::tier::topic::Topic;
 use crate::tier::{PATIENCE, nodes};
 
 /// Not the default, which is copied by its name.
@@ -110,20 +107,7 @@ async fn copy_store(store: &TestStore, name: &str) -> PathBuf {
 
 /// Removes the replicas that the schemas get after ten seconds. The cordons keep them from coming back.
 async fn keep_schemas_only_on_broker_2(cluster: &Cluster, store: &TestStore) {
-    let admin = cluster.admin();
-    let others = [BrokerId(1), BrokerId(3)];
-    let cordon = [("cordoned.log.dirs".to_owned(), ConfigOperation::Set("*".to_owned()))];
-    for broker in others {
-        admin.alter_configs(&ConfigResource::Broker(broker), &cordon).await.unwrap();
-    }
-    for broker in others {
-        let probe = [NewTopic { assignment: vec![vec![broker]], ..NewTopic::named("probe") }];
-        until("the broker takes no replicas", async || {
-            let (_, checked) = admin.create_topics(&probe, true).await.unwrap().remove(0);
-            checked.is_err_and(|error| error.code == ErrorCode::InvalidReplicaAssignment)
-        })
-        .await;
-    }
+    setup::cordon(&cluster.admin(), &[BrokerId(1), BrokerId(3)]).await;
     let schemas = Topic::open(cluster, store, SCHEMAS).await;
     reassign(cluster, &schemas, &[2]).await;
 }
