@@ -126,6 +126,18 @@ async fn a_broker_that_is_unfenced_early_waits_for_the_controllers_metadata() {
 }
 
 #[tokio::test]
+async fn a_broker_is_in_doubt_until_the_controller_is_settled() {
+    let accepted = pb::HeartbeatAccepted { fenced: false, is_unsettled: true, ..fenced() };
+    let controller = FakeController::start(Script { accepted, ..Script::default() }).await;
+    let broker = Broker::start(&[&controller]);
+    broker.until(BrokerPhase::Active).await;
+    assert!(broker.lease.is_in_doubt(broker.clock.now()));
+    controller.update(|script| script.accepted = fenced());
+    broker.until(BrokerPhase::Fenced).await;
+    assert!(!broker.lease.is_in_doubt(broker.clock.now()));
+}
+
+#[tokio::test]
 async fn a_broker_that_cannot_serve_everything_asks_to_stay_fenced_from_its_first_heartbeat_on() {
     let controller = FakeController::start(Script::default()).await;
     let broker = Broker::start_with(&[&controller], Noted { is_impaired: true, ..Noted::default() });

@@ -28,6 +28,8 @@ struct Shared {
     /// See [`SessionLease::renewed_at`].
     renewed_at: AtomicI64,
     is_in_doubt: AtomicBool,
+    /// See [`SessionLease::set_settled`].
+    unsettled_from: AtomicI64,
     /// The last answers of the other brokers; `None` unless leaders may serve when their followers confirm
     /// them.
     confirmations: ArcSwapOption<BTreeMap<BrokerId, PeerEpochs>>,
@@ -66,6 +68,7 @@ impl SessionLease {
             waiting: Mutex::default(),
             renewed_at: AtomicI64::new(i64::MIN),
             is_in_doubt: AtomicBool::new(false),
+            unsettled_from: AtomicI64::new(i64::MAX),
             confirmations: ArcSwapOption::empty(),
         }))
     }
@@ -164,10 +167,19 @@ impl SessionLease {
         self.0.limit.store(limit.map_or(i64::MAX, |limit| limit.0), Ordering::Release);
     }
 
-    /// Whether this broker may soon give up its leaderships. `acks=1` then waits like `acks=all`, so that the new leaders
-    /// have all acknowledged records.
-    pub(super) fn is_in_doubt(&self) -> bool {
-        self.0.is_in_doubt.load(Ordering::Relaxed)
+    /// Whether this broker may soon give up its leaderships, or a member of an ISR may have stopped. `acks=1` then waits
+    /// like `acks=all`, so that the next leaders have all acknowledged records.
+    pub(crate) fn is_in_doubt(&self, now: Timestamp) -> bool {
+        self.0.is_in_doubt.load(Ordering::Relaxed) || now.0 >= self.0.unsettled_from.load(Ordering::Acquire)
+    }
+
+    /// Must precede each renewal. The time that is added while the controller is not settled is in doubt.
+    pub(crate) fn set_settled(&self, is_settled: bool) {
+        if is_settled {
+            self.0.unsettled_from.store(i64::MAX, Ordering::Release);
+        } else {
+            self.0.unsettled_from.fetch_min(self.session_until().0, Ordering::AcqRel);
+        }
     }
 
     pub fn set_in_doubt(&self, value: bool) {
@@ -199,6 +211,21 @@ mod tests {
         assert_eq!(lease.until(), Timestamp(i64::MIN));
         lease.renew(Timestamp(1_000), Timestamp(4_000));
         assert_eq!(lease.until(), Timestamp(4_000));
+    }
+
+    #[test]
+    fn only_the_time_that_an_unsettled_controller_adds_is_in_doubt() {
+        let lease = SessionLease::expired();
+        let first_doubt = |sent, is_settled| {
+            lease.set_settled(is_settled);
+            lease.renew(Timestamp(sent), Timestamp(sent + 3_000));
+            (sent..lease.until().0).find(|now| lease.is_in_doubt(Timestamp(*now)))
+        };
+        assert_eq!(first_doubt(0, false), Some(0));
+        assert_eq!(first_doubt(500, true), None);
+        assert_eq!(first_doubt(1_000, false), Some(3_500));
+        assert_eq!(first_doubt(1_500, false), Some(3_500));
+        assert_eq!(first_doubt(4_000, true), None);
     }
 
     /// Handles the response to a heartbeat at `now`, and returns whether the broker may lead.

@@ -110,7 +110,7 @@ impl PartitionReader {
     pub(super) fn lease_for(&self, acks: Acks) -> (Acks, Timestamp) {
         let now = self.now();
         let session = self.context.lease.until();
-        let is_sure = now < session && !self.context.lease.is_in_doubt();
+        let is_sure = now < session && !self.context.lease.is_in_doubt(now);
         let acks = if acks == Acks::Leader && !is_sure { Acks::All } else { acks };
         (acks, if now < session { session } else { self.confirmed_until(now).unwrap_or(session) })
     }

@@ -95,6 +95,9 @@ pub struct HeartbeatResponse {
     pub fenced: bool,
     /// It may flush, write its clean-shutdown marker and exit.
     pub may_shut_down: bool,
+    /// Its metadata shows which brokers have stopped while there was no quorum. Until then, one of them could be
+    /// elected without the records that it acknowledges with `acks=1` (`planned-change-loses-nothing`).
+    pub is_settled: bool,
     /// How long it may go without a heartbeat, and how long its lease lasts.
     pub session_timeout_ms: u32,
 }
@@ -242,7 +245,8 @@ impl<'a> ClusterControl<'a> {
     ) -> Result<ControlResult<HeartbeatResponse>, LifecycleError> {
         let &HeartbeatRequest { broker, epoch, applied, want_fence, want_shutdown } = request;
         let registration = self.current(broker, epoch)?;
-        liveness.on_heartbeat(broker, epoch, applied, self.now);
+        liveness.on_heartbeat(request, self.now);
+        let is_settled = liveness.settle(self.image).is_some_and(|offset| applied >= offset);
         let caught_up = applied.0 >= epoch.0;
         let mut draft = Draft::new(self.image);
         let mut may_shut_down = false;
@@ -267,7 +271,7 @@ impl<'a> ClusterControl<'a> {
         if may_shut_down {
             liveness.end_session(broker);
         }
-        let response = HeartbeatResponse { caught_up, fenced, may_shut_down, session_timeout_ms };
+        let response = HeartbeatResponse { caught_up, fenced, may_shut_down, is_settled, session_timeout_ms };
         Ok(ControlResult::stepwise(draft.records, response))
     }
 

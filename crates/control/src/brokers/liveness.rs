@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use klamm_metadata::MetadataImage;
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
 
-use crate::ControlConfig;
+use crate::{ControlConfig, HeartbeatRequest};
 
 /// An observation that suggests that a broker is dead or alive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +69,8 @@ pub struct Liveness {
     sessions: BTreeMap<BrokerId, Session>,
     fenced_on_evidence: Vec<(BrokerId, Timestamp)>,
     last_tick: Timestamp,
+    /// See [`Self::settle`].
+    settled_offset: Option<Offset>,
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +82,8 @@ struct Session {
     /// Whether the last heartbeat shows that the broker can be reached. False if this controller has had none
     /// yet.
     is_heard: bool,
+    /// Whether this controller has had a heartbeat that did not request a shutdown.
+    is_staying: bool,
     /// Whether its process waits for the CPU, according to the last heartbeat.
     is_busy: bool,
     /// The last time at which the broker was known to be cut off from this controller or from all other
@@ -108,6 +112,7 @@ impl Session {
             registered: None,
             last_heartbeat: now,
             is_heard: false,
+            is_staying: false,
             is_busy: false,
             cut_off_at: None,
             applied: Offset(-1),
@@ -157,7 +162,19 @@ impl Liveness {
     pub fn take_over(image: &MetadataImage, config: &ControlConfig, now: Timestamp) -> Self {
         let unfenced = image.cluster.brokers().filter(|broker| !broker.fenced);
         let sessions = unfenced.map(|broker| (broker.id, Session::new(broker.epoch, now))).collect();
-        Self { config: config.clone(), sessions, fenced_on_evidence: Vec::new(), last_tick: now }
+        let config = config.clone();
+        Self { config, sessions, fenced_on_evidence: Vec::new(), last_tick: now, settled_offset: None }
+    }
+
+    /// The offset from which the metadata has no unfenced broker that may have stopped while there was no active
+    /// controller; `None` until each has sent a heartbeat or is fenced.
+    pub(crate) fn settle(&mut self, image: &MetadataImage) -> Option<Offset> {
+        let is_staying = |id| self.sessions.get(&id).is_some_and(|session| session.is_staying);
+        let mut brokers = image.cluster.brokers();
+        if self.settled_offset.is_none() && brokers.all(|broker| broker.fenced || is_staying(broker.id)) {
+            self.settled_offset = Some(image.provenance.last_offset);
+        }
+        self.settled_offset
     }
 
     /// Starts a session for a broker that registered under `epoch`.
@@ -173,14 +190,8 @@ impl Liveness {
         self.sessions.remove(&broker);
     }
 
-    /// Records a heartbeat of `broker`, which has applied the metadata up to `applied`.
-    pub(crate) fn on_heartbeat(
-        &mut self,
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-        applied: Offset,
-        now: Timestamp,
-    ) {
+    pub(crate) fn on_heartbeat(&mut self, request: &HeartbeatRequest, now: Timestamp) {
+        let &HeartbeatRequest { broker, epoch, applied, want_shutdown, .. } = request;
         let interval = i64::from(self.config.heartbeat_interval_ms);
         let overdue = self.overdue_ms();
         let session = self.sessions.entry(broker).or_insert_with(|| Session::new(epoch, now));
@@ -197,6 +208,7 @@ impl Liveness {
         }
         session.last_heartbeat = session.last_heartbeat.max(now);
         session.is_heard = true;
+        session.is_staying |= !want_shutdown;
         session.applied.advance_to(applied);
         session.dead = false;
         session.clear_suspicion();

@@ -28,6 +28,7 @@ pub struct BrokerCondition {
 pub struct Renewals {
     renewable: BTreeMap<BrokerId, Renewable>,
     arrivals: Vec<Arrival>,
+    settled_offset: Option<Offset>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +72,7 @@ impl Renewals {
             caught_up,
             fenced: false,
             may_shut_down: false,
+            is_settled: self.settled_offset.is_some_and(|offset| request.applied >= offset),
             session_timeout_ms,
         })
     }
@@ -80,13 +82,14 @@ impl Renewals {
     pub fn sync(&mut self, liveness: &mut Liveness, latest: &MetadataImage, now: Timestamp) {
         for Arrival { request, condition, at } in self.arrivals.drain(..) {
             if liveness.epoch(request.broker) == Some(request.epoch) {
-                liveness.on_heartbeat(request.broker, request.epoch, request.applied, at);
+                liveness.on_heartbeat(&request, at);
                 liveness.set_busy(request.broker, condition.is_busy);
                 if condition.hears_no_peer {
                     liveness.on_isolated(request.broker);
                 }
             }
         }
+        self.settled_offset = liveness.settle(latest);
         let before = std::mem::take(&mut self.renewable);
         for broker in latest.cluster.brokers() {
             if needs_no_record(broker, latest) && liveness.has_session(broker.id, now) {

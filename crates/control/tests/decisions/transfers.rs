@@ -205,3 +205,30 @@ fn a_leader_that_dies_is_replaced_at_once() {
     cluster.die(2);
     assert_eq!((cluster.partition("t", 0).leader, transfer(&cluster)), (Some(b(1)), None));
 }
+
+#[test]
+fn a_new_controller_is_settled_for_brokers_that_know_which_others_have_stopped() {
+    let mut cluster = cluster(2);
+    cluster.liveness = Liveness::take_over(&cluster.image, &cluster.config, cluster.now);
+    assert_eq!([1, 2, 4].map(|id| cluster.heartbeat(id).is_settled), [false; 3], "3 may have stopped");
+    // It may have given up before it got this response.
+    cluster.heartbeat_as(3, cluster.epoch(3), false, true).expect("it is registered");
+    assert!(!cluster.heartbeat(1).is_settled);
+
+    let applied = cluster.image.provenance.last_offset;
+    cluster.die(3);
+    let epoch = cluster.epoch(1);
+    let behind = HeartbeatRequest { broker: b(1), epoch, applied, want_fence: false, want_shutdown: false };
+    assert!(!cluster.send_heartbeat(&behind).expect("it is registered").is_settled, "it still counts on 3");
+    assert!(cluster.heartbeat(1).is_settled);
+
+    let mut renewals = Renewals::default();
+    renewals.sync(&mut cluster.liveness, &cluster.image, cluster.now);
+    let current = HeartbeatRequest { applied: cluster.image.provenance.last_offset, ..behind };
+    let routine = [behind, current].map(|request| {
+        let response =
+            renewals.on_heartbeat(&cluster.image, &request, BrokerCondition::default(), cluster.now);
+        response.expect("it is routine").is_settled
+    });
+    assert_eq!(routine, [false, true]);
+}

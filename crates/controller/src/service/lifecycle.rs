@@ -390,6 +390,7 @@ fn accepted(response: HeartbeatResponse, clocks: ClockReport, offset: Offset) ->
         agreed_time_ms,
         metadata_offset: Some(offset.0),
         controller_clock_error_ms: clocks.controller_error_ms,
+        is_unsettled: !response.is_settled,
     }
 }
 

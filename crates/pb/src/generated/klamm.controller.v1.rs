@@ -157,6 +157,9 @@ pub struct HeartbeatAccepted {
     /// How far the clock of the controller is ahead, if it is outvoted and its node has no broker.
     #[prost(int64, optional, tag = "9")]
     pub controller_clock_error_ms: ::core::option::Option<i64>,
+    /// The broker's metadata may have an unfenced broker that has stopped, so this answer renews no lease for `acks=1`.
+    #[prost(bool, tag = "10")]
+    pub is_unsettled: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportDeathRequest {

@@ -46,6 +46,8 @@ pub(crate) struct Process {
     /// How many entries of the metadata log the process has applied.
     pub(crate) applied: usize,
     pub(crate) lease_until: Timestamp,
+    /// The end of the last lease that a settled controller has granted.
+    pub(crate) settled_until: Timestamp,
     /// The last answers of other brokers about their leader epochs.
     pub(crate) confirmations: BTreeMap<(BrokerId, PartitionId), Confirmation>,
     pub(crate) wants_shutdown: bool,
@@ -101,6 +103,7 @@ impl Broker {
             registered_us: 0,
             applied: 0,
             lease_until: Timestamp(0),
+            settled_until: Timestamp(0),
             confirmations: BTreeMap::new(),
             wants_shutdown: false,
             disk_failed: false,

@@ -513,6 +513,9 @@ impl World {
         let Some(process) = &mut self.broker_mut(id).process else { return };
         let lease = Timestamp(sent_ms + i64::from(response.session_timeout_ms));
         process.lease_until = process.lease_until.max(lease);
+        if response.is_settled {
+            process.settled_until = process.settled_until.max(lease);
+        }
         if response.may_shut_down && process.wants_shutdown {
             self.stop(id, 2_000_000);
         }

@@ -216,6 +216,7 @@ impl<'a> SessionStreams<'a> {
                 };
                 let answered = self.session.on_answer(answer.sequence, response);
                 let outcome = answered.ok_or_else(|| broken("a heartbeat response out of order"))?;
+                self.options.lease.set_settled(!accepted.is_unsettled);
                 self.update_lease(outcome.lease_until, accepted.metadata_offset.map(Offset));
                 Ok(outcome)
             }

@@ -19,13 +19,13 @@ fn uses_acks_1(world: &World, producer: usize) -> bool {
     world.scenario.is_graceful && producer < 2
 }
 
-/// As on a real broker, `acks=1` counts only during a session.
+/// As on a real broker, `acks=1` counts only during a session that a settled controller has granted.
 pub(super) fn acks_of(world: &World, id: BrokerId, producer: usize) -> Acks {
     if uses_acks_1(world, producer) && has_session(world, id) { Acks::Leader } else { Acks::All }
 }
 
 fn has_session(world: &World, id: BrokerId) -> bool {
-    world.broker(id).process.as_ref().is_some_and(|process| world.scheduler.now() < process.lease_until)
+    world.broker(id).process.as_ref().is_some_and(|process| world.scheduler.now() < process.settled_until)
 }
 
 /// Whether a broker that wants to stop does so without approval, because the quorum was stopped first.
@@ -38,28 +38,28 @@ pub(super) fn gives_up_on_quorum(world: &World, id: BrokerId) -> bool {
         && world.broker(id).process.as_ref().is_some_and(has_waited)
 }
 
-/// Whether the quorum of a graceful run has yet to commit the topic, or to fence a broker that has stopped without it.
+/// Whether the quorum of a graceful run has yet to commit the topic.
 pub(super) fn needs_quorum(world: &World) -> bool {
     let image = world.quorum.image(world.quorum.committed());
-    let has_left = |broker: &Broker| {
-        let epoch = broker.process.as_ref().and_then(|process| process.epoch);
-        image.cluster.broker(broker.id).is_some_and(|known| !known.fenced && Some(known.epoch) != epoch)
-    };
-    world.scenario.is_graceful
-        && (image.topics.topics().next().is_none() || world.brokers.iter().any(has_left))
+    world.scenario.is_graceful && image.topics.topics().next().is_none()
 }
 
 /// Asserts `transfer-is-bounded`.
 pub(super) fn check_progress(world: &mut World) {
     let now = world.scheduler.now();
     let image = world.quorum.image(world.quorum.committed());
+    // A broker that has stopped without a quorum is fenced only when its session expires.
+    let has_left = |broker: &Broker| {
+        let epoch = broker.process.as_ref().and_then(|process| process.epoch);
+        image.cluster.broker(broker.id).is_some_and(|known| !known.fenced && Some(known.epoch) != epoch)
+    };
+    let is_controlled = world.quorum.is_active() && !world.brokers.iter().any(has_left);
     let is_slow = world.scenario.delay_us.1 > 10_000;
     let wait_max_ms = if is_slow { SLOW_WAIT_MAX_MS } else { WAIT_MAX_MS };
     for number in 0..world.producers.len() {
         let producer = &world.producers[number];
         let known = image.topics.topics().next().and_then(|topic| topic.partition(producer.partition));
-        let leader = known.and_then(|known| known.leader);
-        let can_write = world.quorum.is_active() && leader.is_some_and(|id| has_session(world, id));
+        let can_write = is_controlled && known.is_some_and(|known| known.leader.is_some());
         let waits = uses_acks_1(world, number) && can_write && producer.in_flight.is_some();
         let since = waits.then(|| producer.waits_since.unwrap_or(now));
         assert!(
