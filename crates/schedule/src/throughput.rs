@@ -162,15 +162,18 @@ impl Throughput {
         let is_near = self.cap.is_near(recent.appended_bytes, recent_time);
         // Not by an estimate: the wait would keep the rate too low to refute a wrong one.
         let stated_cap = self.rating.bytes_per_second.filter(|_| is_near);
+        let backlog_bytes = self.within(self.backlog_time()).written_bytes;
         let pause = match stated_cap {
             Some(cap) => Duration::from_secs_f64(GATHERED_BYTES as f64 / cap.max(1) as f64),
+            // Under a light load, fsyncs vary for other reasons.
+            None if backlog_bytes <= BACKLOG_BYTES_MIN => Duration::ZERO,
             None => {
                 let mean = recent.write_time.checked_div(recent.writes).unwrap_or_default();
                 mean.saturating_sub(self.latency.unwrap_or_default()) * PAUSE_FACTOR
             }
         };
         Limits {
-            backlog_bytes: self.within(self.backlog_time()).written_bytes.max(BACKLOG_BYTES_MIN),
+            backlog_bytes: backlog_bytes.max(BACKLOG_BYTES_MIN),
             step_bytes: (recent.written_bytes / u64::from(IN_FLIGHT_MEAN) / 2).max(STEP_BYTES_MIN),
             journal_bytes: if is_near { self.journal_bytes_near_cap() } else { u64::MAX },
             gather_bytes: stated_cap.map_or(0, |_| SMALL_SYNC_BYTES),
@@ -317,17 +320,20 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_grows_only_while_fsyncs_are_slower_than_usual() {
-        let mut throughput = volume(Rating::default(), 3);
-        let mut seconds = 1..;
-        let pauses = [3, 7, 100, 3].map(|millis| {
-            let begun = Duration::from_secs(seconds.next().unwrap());
-            let took = Duration::from_millis(millis);
-            throughput.on_begun(begun);
-            throughput.on_ended(begun + took, took, MIB, 0);
-            throughput.limits().pause_micros / 1_000
-        });
-        assert_eq!(pauses, [2, 24, 50, 2]);
+    fn the_pause_grows_only_under_load_and_while_fsyncs_are_slower_than_usual() {
+        let pauses = |bytes| {
+            let mut throughput = volume(Rating::default(), 3);
+            let mut seconds = 1..;
+            [3, 7, 100, 3].map(|millis| {
+                let begun = Duration::from_secs(seconds.next().unwrap());
+                let took = Duration::from_millis(millis);
+                throughput.on_begun(begun);
+                throughput.on_ended(begun + took, took, bytes, 0);
+                throughput.limits().pause_micros / 1_000
+            })
+        };
+        assert_eq!(pauses(10 * MIB), [2, 24, 50, 2]);
+        assert_eq!(pauses(MIB), [2; 4]);
     }
 
     #[test]
