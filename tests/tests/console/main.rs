@@ -321,8 +321,16 @@ async fn groups_are_reset_as_previewed(browser: &Browser, admin: &Admin) {
         let list = browser.see(&format!("/groups{query}"), "<td class=\"number\">2</td>").await;
         assert_eq!(list.find(">behind<").unwrap() < list.find(DRAWN).unwrap(), is_by_lag, "{list}");
     }
-    let preview = browser.get(&format!("/group/reset?id={id}&topic=orders&to=earliest")).await.body;
-    assert!(preview.contains("1 read again") && preview.contains("no commit"), "{preview}");
+    let of_topic = browser.get(&format!("/group/reset?id={id}&topic=orders&to=earliest")).await.body;
+    let preview = browser.get(&format!("/group/reset?id={id}&to=earliest")).await.body;
+    for page in [&of_topic, &preview] {
+        assert!(page.contains("1 read again") && page.contains("no commit"), "{page}");
+    }
+    let shift = browser.get(&format!("/group/reset?id={id}&to=shift&at=-1")).await.body;
+    assert!(
+        shift.contains("no commit to shift from") && shift.contains("--all-topics --shift-by=-1"),
+        "{shift}"
+    );
     let shift = browser.get(&format!("/group/reset?id={id}&topic=orders&to=shift&at=-1")).await.body;
     assert!(shift.contains("value=\";orders-0:0\"") && shift.contains("no commit to shift from"), "{shift}");
     assert!(shift.contains("--topic orders:0 --shift-by=-1"), "{shift}");

@@ -137,7 +137,8 @@ async fn failed_partitions_are_named(browser: &Browser) {
     browser.see("/partitions?state=offline", "wide-4999").await;
     let failed = "partition topic-00000-0 does not answer";
     browser.see("/topics/topic-00000?from=time&at=1h", failed).await;
-    let reset = browser.see("/group/reset?id=group-0&to=time&at=1h", failed).await;
+    let reset =
+        browser.see("/group/reset?id=group-0&topic=topic-00000&partitions=0&to=time&at=1h", failed).await;
     assert!(!reset.contains("Set these offsets"), "{reset}");
 }
 

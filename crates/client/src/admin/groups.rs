@@ -82,6 +82,23 @@ impl CommittedOffset {
         admin.committed_offsets(group).await
     }
 
+    /// The partitions of `committed`, and all others of their topics, in order. A consumer that finds no commit for a
+    /// partition starts at its end by default, so a reset that left those out would skip their records.
+    pub async fn whole_topics(
+        admin: &Admin,
+        committed: &BTreeMap<TopicPartition, Self>,
+    ) -> Result<Vec<TopicPartition>, ClientError> {
+        let mut names: Vec<_> = committed.keys().map(|at| at.topic.to_string()).collect();
+        names.dedup();
+        let mut partitions: BTreeSet<_> = committed.keys().cloned().collect();
+        for topic in admin.cluster.metadata(Some(&names)).await?.topics {
+            let Some(name) = topic.name.and_then(|name| TopicName::new(&name).ok()) else { continue };
+            let numbers = topic.partitions.iter().map(|partition| PartitionId(partition.partition_index));
+            partitions.extend(numbers.map(|number| TopicPartition::new(name.clone(), number)));
+        }
+        Ok(partitions.into_iter().collect())
+    }
+
     /// Sets the offsets that [`Self::of_group`] returns. Returns a result for each partition.
     pub async fn reset(
         admin: &Admin,

@@ -82,3 +82,17 @@ fn mistyped_names_are_explained() {
         assert!(error.contains(expected), "{line}: {error}");
     }
 }
+
+#[test]
+fn a_reset_of_all_topics_includes_their_partitions_without_a_commit() {
+    let cluster = Cluster::start();
+    cluster.done(&words("topic create orders --partitions 3"));
+    cluster.done(&words("group reset-offsets billing --topic orders:1 --to-latest --execute"));
+    for (target, expected) in
+        [("--to-earliest", &[0, 1, 2][..]), ("--shift-by -1", &[1]), ("--to-current", &[1])]
+    {
+        let rows = cluster.rows(&words(&format!("group reset-offsets billing --all-topics {target}")));
+        let partitions: Vec<_> = rows.iter().map(|row| row["partition"].as_i64().unwrap()).collect();
+        assert_eq!(partitions, expected, "{target}");
+    }
+}

@@ -153,8 +153,11 @@ async fn partitions(
         let message = format!("group {} has no committed offsets", args.group);
         return Err(Failure::Usage { message, hint: "name its topics with --topic" });
     }
-    if args.all_topics {
+    if args.all_topics && args.target.is_relative() {
         return Ok(committed.keys().cloned().collect());
+    }
+    if args.all_topics {
+        return Ok(CommittedOffset::whole_topics(admin, committed).await?);
     }
     let mut partitions = Vec::new();
     for selection in &args.topics {

@@ -39,6 +39,11 @@ pub(crate) struct TargetArgs {
 }
 
 impl TargetArgs {
+    /// Whether the new offsets follow from the committed ones.
+    pub(crate) fn is_relative(&self) -> bool {
+        self.to_current || self.shift_by.is_some()
+    }
+
     /// The point in time that the options name, if any.
     pub(crate) fn time(&self, now: Timestamp) -> Option<Timestamp> {
         self.to_datetime.or(self.by_duration.map(|millis| Timestamp(now.0.saturating_sub(millis))))

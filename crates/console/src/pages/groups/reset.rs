@@ -35,7 +35,8 @@ impl ResetOffsets {
                 return Err(Failure::form("Topic", "name the topic of these partitions"));
             }
             let committed = CommittedOffset::of_group(app.admin(), id, group.kind).await?;
-            return Ok(Scope { partitions: committed.keys().cloned().collect(), committed, selection: None });
+            let partitions = CommittedOffset::whole_topics(app.admin(), &committed).await?;
+            return Ok(Scope { partitions, committed, selection: None });
         };
         // Partitions without a commit count too.
         let (partitions, selection) = chosen_partitions(&self.0, &app.topic(topic).await?.view)?;
@@ -126,9 +127,9 @@ impl Change for ResetOffsets {
                 "Left out: {} with no commit to shift from.",
                 counted(uncommitted, "partition")
             ));
-            // The equivalent command would refuse partitions without a commit, so it names only the others.
+            // The equivalent command would refuse a named partition without a commit, so it names only the others.
             let numbers = Vec::from_iter(offsets.keys().map(|at| at.partition.to_string()));
-            selection = Some(format!("{}:{}", self.0.trimmed("topic"), numbers.join(",")));
+            selection = selection.map(|_| format!("{}:{}", self.0.trimmed("topic"), numbers.join(",")));
         }
         if offsets.is_empty() {
             let effects = vec!["There is nothing to reset in this choice.".to_owned()];
