@@ -477,9 +477,21 @@ async fn lockouts_are_announced(secured: &Secured, anna: &Session<'_>) {
     let dora = log_in(anna.console, "dora", NEW_PASSWORD).await;
     let deletion = "/access/user/delete?user=dora";
     assert!(warns(dora.get(deletion).await) && !warns(carl.get(deletion).await));
+    let other = [("password", "another password"), ("repeated", "another password")];
+    let preview = anna.post("/access/user", &[("user", "dora")]).await;
+    assert_eq!(anna.confirm(&preview.body, &other).await.status, 303);
+    let is_set = async || match login::log_in(anna.console, "dora", other[0].1).await {
+        response if response.status == 303 => Ok(()),
+        response => Err(response.body),
+    };
+    wait_for("the new password", PATIENCE, is_set).await.unwrap();
+    let reader = log_in(anna.console, "dora", other[0].1).await;
+    let refused = dora.post("/access/quota", &quota("ben")).await;
+    assert!(refused.head.contains("location: /login"), "her old password changes nothing: {refused:?}");
+
     assert_eq!(anna.change(deletion, &[]).await.status, 303);
     let ended = wait_for("the end of her session", PATIENCE, async || {
-        let page = dora.get("/cluster").await;
+        let page = reader.get("/topics").await;
         if page.head.contains("location: /login") { Ok(()) } else { Err(page.body) }
     });
     ended.await.unwrap();

@@ -12,6 +12,7 @@
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
@@ -21,7 +22,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 
 use crate::app::App;
 use crate::auth::proxy::{self, PublicUrl, host_name};
-use crate::auth::sessions::Site;
+use crate::auth::sessions::{CHECK_INTERVAL, Site};
 use crate::html::page::{Problem, Section};
 use crate::html::text::urlencoded;
 
@@ -101,11 +102,14 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
 async fn serve(site: &Site, request: Request, next: Next) -> Response {
     // The response to a form must say what has become of the change.
     let is_page = request.method() == Method::GET;
-    let session = session_of(request.headers()).filter(|_| is_page).map(str::to_owned);
+    let app = request.extensions().get::<App>().filter(|_| is_page && site.has_login_form()).cloned();
     let to = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
     let response = explained(next.run(request).await).await;
     let has_failed = matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::BAD_GATEWAY);
-    if has_failed && Box::pin(site.end_if_refused(session.as_deref())).await {
+    if has_failed
+        && let Some(app) = app
+        && !Box::pin(site.has_session(&app, Duration::ZERO)).await
+    {
         return to_login(&to);
     }
     response
@@ -148,12 +152,18 @@ async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> 
     if site.is_open() {
         check_host(&host, site.public_url())?;
     }
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let visitor = match site.single_sign_on() {
-        None => site.visitor(session_of(headers)),
+        None => {
+            let interval = if is_read { CHECK_INTERVAL } else { Duration::ZERO };
+            match site.visitor(session_of(headers)) {
+                Some(app) if Box::pin(site.has_session(&app, interval)).await => Some(app),
+                _ => None,
+            }
+        }
         Some(_) if PUBLIC.contains(&request.uri().path()) => None,
         Some(proxy) => Some(Box::pin(site.bearer_of(proxy, headers)).await.map_err(Rejection::NoToken)?),
     };
-    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let token = match visitor {
         Some(app) => {
             // The login form has the token of the site, also for a visitor who changes to another user.

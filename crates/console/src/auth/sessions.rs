@@ -24,7 +24,9 @@ use crate::html::token::Token;
 
 /// How long a session lives without a request.
 const IDLE_MAX: Duration = Duration::from_secs(12 * 3600);
-/// How long a page that has failed waits for the check of its password.
+/// How long a check of a session's password counts for pages. Open connections outlive a change of the password.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a request waits for that check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an unused token keeps its connections once its user has another. It can log in again.
 const REPLACED_IDLE_MAX: Duration = Duration::from_secs(30);
@@ -51,12 +53,17 @@ enum Access {
 struct Session {
     app: App,
     used: Instant,
+    checked: Instant,
     /// With single sign-on, the owner of the token and its end. The session outlives the token, so that the
     /// next one can take over its forms.
     bearer: Option<(String, Timestamp)>,
 }
 
 impl Session {
+    fn new(app: App, bearer: Option<(String, Timestamp)>) -> Self {
+        Self { app, used: Instant::now(), checked: Instant::now(), bearer }
+    }
+
     fn is_alive(&self) -> bool {
         self.used.elapsed() < IDLE_MAX
     }
@@ -136,9 +143,7 @@ impl Site {
         let earlier = sessions.values().find(|session| session.is_of(&bearer)).map(|session| &session.app);
         let app = App::of(&self.connecting, cluster, Some(bearer.user.clone()), earlier);
         sessions.retain(|_, session| !session.is_of(&bearer) || session.used.elapsed() < REPLACED_IDLE_MAX);
-        let session =
-            Session { app: app.clone(), used: Instant::now(), bearer: Some((bearer.owner, bearer.expires)) };
-        insert(&mut sessions, bearer.token, session);
+        insert(&mut sessions, bearer.token, Session::new(app.clone(), Some((bearer.owner, bearer.expires))));
         app
     }
 
@@ -155,10 +160,26 @@ impl Site {
         }
     }
 
-    /// Whether the session of an earlier request still lives.
-    pub(crate) fn has_session(&self, app: &App) -> bool {
+    /// Whether the session of `app` still lives. Its password is tried on a new connection, unless that was done within
+    /// `interval`. If the cluster refuses it, all sessions with that password end.
+    pub(crate) async fn has_session(&self, app: &App, interval: Duration) -> bool {
         let Access::Login(sessions) = &*self.access else { return true };
-        sessions.lock().values().any(|session| session.is_alive() && session.app.token() == app.token())
+        let is_its = |session: &&mut Session| session.is_alive() && session.app.token() == app.token();
+        let Some(checked) = sessions.lock().values_mut().find(is_its).map(|session| session.checked) else {
+            return false;
+        };
+        if !self.has_login_form() || checked.elapsed() < interval {
+            return true;
+        }
+        let cluster = app.cluster().apart();
+        let result = timeout(CHECK_TIMEOUT, cluster.metadata(Some(&[]))).await;
+        if matches!(&result, Ok(Err(error)) if is_refused_login(error)) {
+            self.forget(app);
+        }
+        let mut sessions = sessions.lock();
+        let Some(session) = sessions.values_mut().find(is_its) else { return false };
+        session.checked = Instant::now();
+        true
     }
 
     /// The cluster as each user sees it. Sessions that have expired are forgotten, with their passwords.
@@ -208,22 +229,9 @@ impl Site {
             // The password must match too: after a change, the old one cannot open connections.
             let same = sessions.values().find(|session| credentials(&session.app) == credentials(&app));
             let app = same.map(|session| session.app.with_new_token()).unwrap_or(app);
-            insert(&mut sessions, name.clone(), Session { app, used: Instant::now(), bearer: None });
+            insert(&mut sessions, name.clone(), Session::new(app, None));
         }
         name
-    }
-
-    /// Tries the session's password on a new connection. If the cluster refuses it, this ends the session and
-    /// returns true.
-    pub(crate) async fn end_if_refused(&self, session: Option<&str>) -> bool {
-        let Some(app) = self.visitor(session).filter(|_| self.has_login_form()) else { return false };
-        let cluster = app.cluster().apart();
-        let result = timeout(CHECK_TIMEOUT, cluster.metadata(Some(&[]))).await;
-        let is_refused = matches!(&result, Ok(Err(error)) if is_refused_login(error));
-        if is_refused {
-            self.log_out(session);
-        }
-        is_refused
     }
 
     pub(crate) fn log_out(&self, session: Option<&str>) {
@@ -232,7 +240,7 @@ impl Site {
         }
     }
 
-    /// Forgets all tokens of a user.
+    /// Forgets all tokens of a user, or all sessions with the same password.
     pub(crate) fn forget(&self, user: &App) {
         if let Access::Login(sessions) = &*self.access {
             sessions.lock().retain(|_, session| session.app.identity() != user.identity());

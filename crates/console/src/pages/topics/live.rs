@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::future::ready;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::app::App;
 use crate::auth::proxy::prefix_links;
-use crate::auth::sessions::{Site, is_refused_login};
+use crate::auth::sessions::{CHECK_INTERVAL, Site, is_refused_login};
 use crate::failure::Failure;
 use crate::html::text::counted;
 use crate::pages::topics::search_form::{SearchForm, places};
@@ -187,7 +186,11 @@ fn following_events(tail: Tail, site: Site) -> impl Stream<Item = Event> {
             Err(failure) => (Event::default().event("problem").data(failure.to_string()), None),
         })
     });
-    events.take_while(move |_| ready(site.has_session(&app)))
+    events.take_while(move |_| {
+        let site = site.clone();
+        let app = app.clone();
+        Box::pin(async move { site.has_session(&app, CHECK_INTERVAL).await })
+    })
 }
 
 impl Tail {
