@@ -46,6 +46,10 @@ pub(crate) fn next_line(input: &mut impl BufRead, end: &[u8]) -> io::Result<Opti
     let last = end.last().copied().unwrap_or(b'\n');
     loop {
         if input.read_until(last, &mut line)? == 0 {
+            if end == b"\n" && has_cr_line_ends(&line) {
+                let message = "its lines end with CR alone; convert them with `tr '\\r' '\\n'`";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+            }
             return Ok((!line.is_empty()).then_some(line));
         }
         if line.ends_with(end) {
@@ -57,6 +61,12 @@ pub(crate) fn next_line(input: &mut impl BufRead, end: &[u8]) -> io::Result<Opti
             return Ok(Some(line));
         }
     }
+}
+
+/// Whether input without a line feed is text of several lines, which would become one record.
+fn has_cr_line_ends(rest: &[u8]) -> bool {
+    let is_text = |text: &str| !text.contains(|c: char| c.is_control() && !c.is_whitespace());
+    str::from_utf8(rest).is_ok_and(|text| text.trim_end().contains('\r') && is_text(text))
 }
 
 #[cfg(test)]
@@ -74,5 +84,17 @@ mod tests {
         assert_eq!(lines(b"a\nb\0c\0", b"\0"), [b"a\nb".to_vec(), b"c".to_vec()]);
         assert_eq!(lines(b"a;b;;c", b";;"), [b"a;b".to_vec(), b"c".to_vec()]);
         assert!(lines(b"", b"\n").is_empty());
+    }
+
+    #[test]
+    fn text_whose_lines_end_with_cr_is_refused() {
+        for mut text in [&b"a\rb"[..], b"a\rb\r"] {
+            assert!(next_line(&mut text, b"\n").unwrap_err().to_string().contains("CR alone"));
+        }
+        for one in [&b"a\r"[..], b"\0\rb", b"\xff\rb"] {
+            assert_eq!(lines(one, b"\n"), [one]);
+        }
+        assert_eq!(lines(b"a\rb\n", b"\n"), [b"a\rb"]);
+        assert_eq!(lines(b"a\rb", b"\r"), [b"a", b"b"]);
     }
 }
