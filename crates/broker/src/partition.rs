@@ -158,18 +158,13 @@ struct State {
 }
 
 /// A [`PartitionHandle`] that does not keep the partition alive.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("WeakPartition")]
 pub(crate) struct WeakPartition(std::sync::Weak<Shared>);
 
 impl WeakPartition {
     pub(crate) fn upgrade(&self) -> Option<PartitionHandle> {
         self.0.upgrade().map(|shared| PartitionHandle { shared })
-    }
-}
-
-impl fmt::Debug for WeakPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("WeakPartition")
     }
 }
 

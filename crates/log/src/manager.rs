@@ -160,13 +160,9 @@ impl ManagedDir {
 }
 
 /// The lock of a directory.
+#[derive(derive_more::Debug)]
+#[debug("Lock")]
 struct Lock(#[expect(dead_code, reason = "held, not looked at")] Box<dyn Send + Sync>);
-
-impl std::fmt::Debug for Lock {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Lock")
-    }
-}
 
 /// Errors of the manager.
 #[derive(Debug, thiserror::Error)]

@@ -14,7 +14,6 @@
 mod fetch_gate;
 
 use std::collections::VecDeque;
-use std::fmt;
 
 use crate::silence::busy_factor;
 
@@ -59,21 +58,14 @@ pub struct DiskSample {
     pub is_busy: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
 pub enum DiskSymptom {
     /// A call is as old as the hang timeout, and no sync has ended meanwhile.
+    #[display("hung")]
     Hung,
     /// Most syncs take longer than a third of the hang timeout.
+    #[display("slow")]
     Slow,
-}
-
-impl fmt::Display for DiskSymptom {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Hung => "hung",
-            Self::Slow => "slow",
-        })
-    }
 }
 
 /// The state of a disk, and what follows from it for its replicas.

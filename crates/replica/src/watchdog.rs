@@ -7,7 +7,6 @@
 //! the work are blocked. Waiting for the CPU or a disk has much longer limits.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// The time between two samples.
 pub const SAMPLE_MS: u32 = 200;
@@ -21,17 +20,25 @@ const DEAD_MS: u32 = 10_000;
 const HUNG_DISK_MS: u32 = 2_000;
 
 /// A kind of watched work.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
 pub enum Work {
+    #[display("heartbeats and Raft (thread klamm-liveness)")]
     LivenessTasks,
+    #[display("metadata processing (threads klamm-control)")]
     ControlTasks,
+    #[display("client requests and replication (threads klamm-data)")]
     DataTasks,
+    #[display("controller decisions")]
     Decisions,
+    #[display("writes to the metadata log (thread metadata-log)")]
     MetadataLog,
     /// An append, a flush or anything else that holds the lock of a partition.
+    #[display("an append, flush or other operation on a partition")]
     Operation,
+    #[display("log flushes (threads klamm-flush)")]
     FlushQueue,
     /// One read from a file for a consumer or a follower.
+    #[display("a read from a log file")]
     Read,
 }
 
@@ -53,21 +60,6 @@ impl Work {
     /// A hung read outside a lock only holds up its own reader.
     fn stops_broker(self) -> bool {
         !matches!(self, Self::Decisions | Self::MetadataLog | Self::Read)
-    }
-}
-
-impl fmt::Display for Work {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::LivenessTasks => "heartbeats and Raft (thread klamm-liveness)",
-            Self::ControlTasks => "metadata processing (threads klamm-control)",
-            Self::DataTasks => "client requests and replication (threads klamm-data)",
-            Self::Decisions => "controller decisions",
-            Self::MetadataLog => "writes to the metadata log (thread metadata-log)",
-            Self::Operation => "an append, flush or other operation on a partition",
-            Self::Read => "a read from a log file",
-            Self::FlushQueue => "log flushes (threads klamm-flush)",
-        })
     }
 }
 

@@ -29,7 +29,7 @@ pub enum ProbeOutcome {
     },
     /// Something else responded, such as a proxy that expects HTTP/2.
     Foreign,
-    /// The connection was closed without a response, as by release 0.5.0.
+    /// The connection was closed without a response, as by a listener for clients.
     Closed,
     /// The connection was accepted, but there was no response in time.
     Silent,

@@ -1,7 +1,6 @@
 //! Sends ISR proposals to the active controller, many in one request.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,10 +32,12 @@ pub struct IsrProposer {
 }
 
 /// A proposal and its sender.
+#[derive(derive_more::Debug)]
 struct Proposed {
     topic: TopicId,
     partition: PartitionId,
     proposal: IsrProposal,
+    #[debug(skip)]
     proposer: Box<dyn Proposer>,
 }
 
@@ -48,17 +49,6 @@ trait Proposer: Send {
 impl Proposer for PartitionHandle {
     fn answer(&self, id: ProposalId, answer: IsrResponse) {
         self.on_isr_answer(id, answer);
-    }
-}
-
-impl fmt::Debug for Proposed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { topic, partition, proposal, .. } = self;
-        f.debug_struct("Proposed")
-            .field("topic", topic)
-            .field("partition", partition)
-            .field("proposal", proposal)
-            .finish_non_exhaustive()
     }
 }
 

@@ -10,7 +10,6 @@
 mod config;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -50,6 +49,8 @@ pub struct CleanerGauges {
 }
 
 /// Compacts the logs of a broker in the background until it is dropped.
+#[derive(derive_more::Debug)]
+#[debug("LogCleaner")]
 pub struct LogCleaner {
     shared: Arc<Shared>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -79,12 +80,6 @@ struct State {
     /// The fraction of a millisecond that `io_free_at` does not include yet.
     io_remainder_ms: f64,
     is_stopping: bool,
-}
-
-impl fmt::Debug for LogCleaner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("LogCleaner")
-    }
 }
 
 impl LogCleaner {

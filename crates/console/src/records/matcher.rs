@@ -64,8 +64,8 @@ impl Matcher {
                 (containing(text)?, pattern.as_deref().map(matching).transpose()?)
             }
             "is" => {
-                let bytes = hex().map(|pairs| pairs.filter_map(|pair| u8::from_str_radix(pair, 16).ok()));
-                (Test::Is(without_codes(text).into_bytes()), bytes.map(|bytes| Test::Is(bytes.collect())))
+                let bytes = hex().and_then(|pairs| hex::decode(pairs.collect::<String>()).ok());
+                (Test::Is(without_codes(text).into_bytes()), bytes.map(Test::Is))
             }
             "matches" => (matching(text)?, None),
             "below" => (compares(Ordering::is_lt), None),

@@ -23,14 +23,9 @@ use crate::error::{Describe as _, DirOffline, LogError, StorageError};
 
 /// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may
 /// hold a log's locks, so the listener must not call into a log.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("FailureListener")]
 pub struct FailureListener(pub Arc<dyn Fn(&DirOffline) + Send + Sync>);
-
-impl std::fmt::Debug for FailureListener {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("FailureListener")
-    }
-}
 
 /// A log directory. After its first failed write or sync it stays out of service until the process restarts,
 /// because it is then unknown what the disk has.

@@ -14,6 +14,9 @@ use crate::disk::volume::Volume;
 use crate::flush::journal::{Journal, OldFrames};
 
 /// The queues of one flusher, and the signals that wake its threads.
+#[derive(derive_more::Debug)]
+// Leaves out the logs, which may refer to the queues.
+#[debug("Queues")]
 pub(crate) struct Queues<L> {
     pub(super) state: Mutex<State<L>>,
     pub(super) wake: Condvar,
@@ -99,12 +102,5 @@ impl<L> Queues<L> {
             wake_journal: Condvar::new(),
             volume,
         }
-    }
-}
-
-/// Leaves out the logs, which may refer to the queues.
-impl<L> std::fmt::Debug for Queues<L> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Queues")
     }
 }

@@ -109,14 +109,9 @@ pub(crate) struct FlushState {
 }
 
 /// Called with the flushed end offset each time it has advanced.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("FlushListener")]
 pub struct FlushListener(pub Arc<dyn Fn(Offset) + Send + Sync>);
-
-impl std::fmt::Debug for FlushListener {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("FlushListener")
-    }
-}
 
 impl FlushState {
     /// The state of a log whose file has these epochs.

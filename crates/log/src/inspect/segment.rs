@@ -138,6 +138,8 @@ impl SegmentFile {
 }
 
 /// The batches of a file, in order of position.
+#[derive(derive_more::Debug)]
+#[debug("SegmentWalk({:?})", file.path)]
 pub struct SegmentWalk<'f> {
     file: &'f SegmentFile,
     scanner: SoundScanner<'f>,
@@ -145,12 +147,6 @@ pub struct SegmentWalk<'f> {
     damaged: Range<u64>,
     /// The scanner's item at the end of `damaged`.
     after_damage: Option<Sound>,
-}
-
-impl std::fmt::Debug for SegmentWalk<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SegmentWalk").field("path", &self.file.path).finish_non_exhaustive()
-    }
 }
 
 impl SegmentWalk<'_> {

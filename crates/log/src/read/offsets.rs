@@ -100,16 +100,11 @@ impl Offsets {
 
 /// Offsets whose bytes are damaged although they had been flushed. Nothing is deleted because of it; the
 /// range awaits repair from another replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{start}..{end}")]
 pub struct DamagedRange {
     /// The first offset that cannot be read.
     pub start: Offset,
     /// The end, exclusive.
     pub end: Offset,
-}
-
-impl std::fmt::Display for DamagedRange {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}..{}", self.start, self.end)
-    }
 }

@@ -1,6 +1,5 @@
 //! The read-only view of a log. No reader ever takes the writer's lock.
 
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI32;
 
@@ -19,13 +18,14 @@ use crate::tiered::TieredOffsets;
 
 /// The published state of a [`Log`](crate::Log), for any number of readers beside its writer. It dereferences
 /// to its offsets.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Deref)]
 pub struct LogReader {
     pub(crate) dir: Arc<PartitionDir>,
     pub(crate) topic_id: Option<TopicId>,
     pub(crate) config: RwLock<Arc<LogConfig>>,
     /// Never empty; the last is the active one. Replaced as a whole.
     pub(crate) segments: RwLock<Arc<[Arc<Segment>]>>,
+    #[deref]
     pub(crate) offsets: Offsets,
     pub(crate) compaction: CompactionProgress,
     pub(crate) damage: KnownDamage,
@@ -34,14 +34,6 @@ pub struct LogReader {
     /// The leader epoch with which the topic came back from the trash, or -1.
     pub(crate) undelete_epoch: AtomicI32,
     pub(crate) bound: Mutex<BoundPositions>,
-}
-
-impl Deref for LogReader {
-    type Target = Offsets;
-
-    fn deref(&self) -> &Offsets {
-        &self.offsets
-    }
 }
 
 /// Cached file positions of the offsets that limit reads. Many readers have the same limit.

@@ -3,7 +3,6 @@
 //! The ACLs of a pattern are the settings of a resource with a name such as `TOPIC/PREFIXED/orders-`. Each
 //! key starts with a principal and a NUL character.
 
-use std::fmt;
 use std::sync::Arc;
 
 use crate::PersistentMap;
@@ -13,7 +12,8 @@ const FANOUT_BITS: u32 = 5;
 const FANOUT: usize = 1 << FANOUT_BITS;
 
 /// Finds the patterns that match a name, and the entries of a principal in them. Clones share memory.
-#[derive(Clone, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default, derive_more::Debug)]
+#[debug("AclIndex")]
 pub struct AclIndex {
     /// The names of the patterns, by their hash.
     patterns: Table<Arc<str>>,
@@ -88,12 +88,6 @@ impl AclIndex {
         {
             self.prefix_lengths.insert(name.len(), count - 1);
         }
-    }
-}
-
-impl fmt::Debug for AclIndex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AclIndex").finish_non_exhaustive()
     }
 }
 

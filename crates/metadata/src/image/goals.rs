@@ -9,20 +9,21 @@
 //! | `replicas/TOPIC_ID` | a replication factor |
 //! | `automatic` | `true`: the default of `klamm.planner.enable`, which a new cluster stores |
 
-use std::fmt;
-
 use klamm_types::{BrokerId, TopicId};
 
 use crate::{ClusterStateKey, ConfigResource, MetadataImage};
 
 /// An operator's goal for one node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
 pub enum NodeGoal {
     /// Move all replicas off the node.
+    #[display("drain")]
     Drain,
     /// Drain the node, and then remove its vote and its registration.
+    #[display("remove")]
     Remove,
     /// Remove the node, and give its replicas to this broker.
+    #[display("replace:{_0}")]
     Replace(BrokerId),
 }
 
@@ -80,16 +81,6 @@ impl Goal {
             Self::Balance { unpins } => if unpins { "all" } else { "unpinned" }.to_owned(),
             Self::Replicas(_, count) => count.to_string(),
             Self::AutomaticByDefault => "true".to_owned(),
-        }
-    }
-}
-
-impl fmt::Display for NodeGoal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Drain => f.write_str("drain"),
-            Self::Remove => f.write_str("remove"),
-            Self::Replace(other) => write!(f, "replace:{other}"),
         }
     }
 }

@@ -26,6 +26,8 @@ use crate::log::Log;
 use crate::segment::Segment;
 
 /// Compacts one log after the other, and reuses its memory.
+#[derive(derive_more::Debug)]
+#[debug("Cleaner")]
 pub struct Cleaner {
     map: OffsetMap,
     filter: BatchFilter,
@@ -65,12 +67,6 @@ struct Pass<'l> {
     /// The time of most nodes' clocks, by which tombstones and markers expire. While the nodes agree on no
     /// time it is [`Timestamp::NONE`], at which nothing has expired.
     agreed: Timestamp,
-}
-
-impl std::fmt::Debug for Cleaner {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Cleaner")
-    }
 }
 
 impl Cleaner {

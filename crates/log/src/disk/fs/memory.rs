@@ -70,6 +70,8 @@ struct Recording {
     changes: Vec<Change>,
 }
 
+#[derive(derive_more::Debug)]
+#[debug("MemoryFile({path:?})")]
 struct MemoryFile {
     fs: MemoryFs,
     id: InodeId,
@@ -526,12 +528,6 @@ impl Drop for MemoryLock {
 impl fmt::Debug for MemoryFs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MemoryFs").field("journal_position", &self.journal_position()).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for MemoryFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MemoryFile").field("path", &self.path).finish_non_exhaustive()
     }
 }
 

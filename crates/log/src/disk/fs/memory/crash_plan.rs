@@ -1,6 +1,5 @@
 //! The operations that no sync covers yet, and what a power cut does to each of them.
 
-use std::fmt;
 use std::sync::Arc;
 
 /// What a power cut does to a pending operation.
@@ -74,19 +73,14 @@ impl CrashPlan {
 }
 
 /// A change that no sync covers yet.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{position} {kind:?} {path}")]
 pub struct PendingOperation {
     /// Its place in the journal, from 0.
     pub position: u64,
     /// The path of the file or directory that was changed, created, renamed or removed.
     pub path: Arc<str>,
     pub kind: PendingKind,
-}
-
-impl fmt::Display for PendingOperation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {:?} {}", self.position, self.kind, self.path)
-    }
 }
 
 /// The kind of a pending operation.
