@@ -44,13 +44,20 @@ def descendants(root: int) -> list[int]:
     return found
 
 
+def is_paused_again(pid: int) -> bool:
+    """Whether a test has sent SIGSTOP to the stopped process. That signal stays pending, and SIGCONT would cancel it."""
+    pending = Path(f"/proc/{pid}/status").read_text().partition("ShdPnd:")[2].split()[0]
+    return bool(int(pending, 16) & (1 << (signal.SIGSTOP - 1)))
+
+
 def freeze(pid: int) -> None:
-    with contextlib.suppress(ProcessLookupError):
+    with contextlib.suppress(ProcessLookupError, FileNotFoundError):
         os.kill(pid, signal.SIGSTOP)
         try:
             time.sleep(FROZEN_S)
         finally:
-            os.kill(pid, signal.SIGCONT)
+            if not is_paused_again(pid):
+                os.kill(pid, signal.SIGCONT)
 
 
 def main(arguments: list[str]) -> int:

@@ -62,7 +62,7 @@ class Cluster:
                 f.write("log.dirs={}\nklamm.admin.listener=127.0.0.1:0\n".format(os.path.join(self.root, f"node-{i}")))
                 f.write("default.replication.factor=3\nmin.insync.replicas=2\n")
                 # kafka-python repeats ListOffsets at a former leader without refreshing its metadata.
-                f.write("auto.leader.rebalance.enable=false\n")
+                f.write("auto.leader.rebalance.enable=false\nklamm.broker.silence.timeout.ms=0\n")
                 # The archive ages: nothing in it may expire.
                 f.write("log.retention.ms=-1\noffsets.retention.minutes=2147483647\n")
                 if os.path.isdir(self.store):

@@ -83,6 +83,13 @@ impl ClusterSpec {
         self
     }
 
+    /// With [`Timeouts::Session`], for a test that waits for a timeout, and needs all other brokers to keep their roles.
+    #[must_use]
+    pub fn with_session_timeout(mut self) -> Self {
+        self.timeouts = Some(Timeouts::Session);
+        self
+    }
+
     /// With [`Timeouts::Default`], for a fault test or a benchmark that would otherwise get the long ones.
     #[must_use]
     pub fn with_default_timeouts(mut self) -> Self {

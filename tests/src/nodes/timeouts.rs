@@ -9,6 +9,8 @@ use klamm_client::ClientOptions;
 pub enum Timeouts {
     /// Those of a server without any setting.
     Default,
+    /// A silent broker is fenced only when its session of 3 s expires, which a stall of a second does not cause.
+    Session,
     /// Ten times as long, and without the pings of the silence detector. A killed node is still replaced at once,
     /// because its connections close. A paused node takes 30 s, and a quorum that has restarted about 15 s.
     Long,
@@ -19,6 +21,7 @@ impl Timeouts {
     pub(crate) fn settings(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Default => &[],
+            Self::Session => &[("klamm.broker.silence.timeout.ms", "0")],
             Self::Long => &[
                 // Setting this also turns off the pings, and raises the limits of the watchdog.
                 ("broker.session.timeout.ms", "30000"),
@@ -32,7 +35,7 @@ impl Timeouts {
     /// fault when it happens.
     pub(crate) fn client_options(self) -> ClientOptions {
         let factor = match self {
-            Self::Default => 1,
+            Self::Default | Self::Session => 1,
             Self::Long => 10,
         };
         ClientOptions {

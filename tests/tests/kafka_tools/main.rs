@@ -89,7 +89,7 @@ fn spec() -> ClusterSpec {
     ClusterSpec::default()
         .combined()
         // The tools print the other timeouts, so they keep their defaults.
-        .with("klamm.broker.silence.timeout.ms", "0")
+        .with_session_timeout()
         .with("klamm.leader.rebalance.settle.ms", "3600000")
         .with("klamm.planner.enable", "false")
 }

@@ -70,8 +70,7 @@ fn segment(cluster: &Cluster, node: u16, partition: &str) -> Option<Vec<u8>> {
 async fn an_undelete_after_kills_a_replaced_broker_and_a_new_topic_gives_the_same_bytes() {
     let store = TestStore::directory().unwrap();
     // A stall must not remove node 2 from the ISR. Long timeouts would delay the wiped node by 30 s.
-    let spec =
-        with_grace(3, &store).with("min.insync.replicas", "2").with("klamm.broker.silence.timeout.ms", "0");
+    let spec = with_grace(3, &store).with("min.insync.replicas", "2").with_session_timeout();
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
     let tiered = Topic::create(&cluster, &store, "tiered", &TRIMMED).await;

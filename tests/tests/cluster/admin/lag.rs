@@ -15,7 +15,6 @@ use klamm_types::{Timestamp, TopicPartition};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::cluster::disks::three_without_pings;
 use crate::cluster::{SECOND, broker, create, create_with, three};
 
 const RECORDS: u64 = 12;
@@ -63,7 +62,7 @@ async fn until_fenced(cluster: &Cluster, asked: u16, id: u16) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_held_lags_until_it_goes_on() {
-    let mut cluster = Cluster::start(&three_without_pings()).await.unwrap();
+    let mut cluster = Cluster::start(&three().with_session_timeout()).await.unwrap();
     let admin = cluster.admin();
     let orders = create(&admin, "orders", 1).await;
     let topic = admin.wait_for_leaders("orders").await.unwrap();

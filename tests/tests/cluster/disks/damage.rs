@@ -17,7 +17,6 @@ use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::process::Command;
 
-use super::three_without_pings;
 use crate::cluster::admin::verbs::Verbs;
 use crate::cluster::{SECOND, broker, three};
 
@@ -236,7 +235,8 @@ async fn a_single_node_is_repaired_by_hand() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reassignment_does_not_remove_the_last_sound_copy() {
-    let mut cluster = Cluster::start(&three_without_pings().with("min.insync.replicas", "1")).await.unwrap();
+    let mut cluster =
+        Cluster::start(&three().with_session_timeout().with("min.insync.replicas", "1")).await.unwrap();
     fill(&cluster, &[1, 2]).await;
     scrub_now(&cluster).await;
     cluster.node(2).pause().unwrap();
@@ -256,7 +256,8 @@ async fn a_reassignment_does_not_remove_the_last_sound_copy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fewer_replicas_do_not_cost_records_whose_damage_is_unknown() {
-    let mut cluster = Cluster::start(&three_without_pings().with("min.insync.replicas", "1")).await.unwrap();
+    let mut cluster =
+        Cluster::start(&three().with_session_timeout().with("min.insync.replicas", "1")).await.unwrap();
     fill(&cluster, &[1, 2]).await;
     flip(&segment(&cluster, 1, 3), 1000);
     let admin = Admin::new(cluster.client_at(1));
@@ -366,7 +367,8 @@ async fn records_that_only_a_damaged_journal_had_come_from_the_other_replicas() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_whose_end_looks_torn_after_a_crash_of_all_does_not_lead_alone() {
-    let spec = three_without_pings().with("replica.high.watermark.checkpoint.interval.ms", "3600000");
+    let spec =
+        three().with_session_timeout().with("replica.high.watermark.checkpoint.interval.ms", "3600000");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     fill(&cluster, &[1, 2, 3]).await;
     cluster.node(3).kill().unwrap();

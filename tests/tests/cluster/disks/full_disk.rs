@@ -20,10 +20,9 @@ use klamm_tests::workload::assert_nothing_lost;
 use klamm_tests::{disk, skip};
 use klamm_types::Offset;
 
-use super::three_without_pings;
 use crate::cluster::admin::verbs::Verbs;
 use crate::cluster::planner::why;
-use crate::cluster::{SECOND, broker, create, create_with, follower};
+use crate::cluster::{SECOND, broker, create, create_with, follower, three};
 
 /// How much room records leave on a disk of the harness: a twentieth of a gigabyte.
 const RESERVE: u64 = (1 << 30) / 20;
@@ -49,7 +48,7 @@ async fn a_leader_whose_disk_is_full_hands_over_until_there_is_room() {
     let test = "a_leader_whose_disk_is_full_hands_over_until_there_is_room";
     let Some(()) = skip::unless(test, disk::available()) else { return };
     // The metadata log is elsewhere.
-    let spec = three_without_pings().on_disks().with("metadata.log.dir", "metadata");
+    let spec = three().with_session_timeout().on_disks().with("metadata.log.dir", "metadata");
     hands_over(Cluster::start(&spec).await.unwrap(), fill).await;
 }
 
@@ -58,7 +57,7 @@ async fn a_leader_whose_disk_is_full_hands_over_until_there_is_room() {
 async fn a_node_whose_disk_its_records_have_filled_stays_a_controller() {
     let test = "a_node_whose_disk_its_records_have_filled_stays_a_controller";
     let Some(()) = skip::unless(test, disk::available()) else { return };
-    let cluster = Cluster::start(&three_without_pings().on_disks()).await.unwrap();
+    let cluster = Cluster::start(&three().with_session_timeout().on_disks()).await.unwrap();
     hands_over(cluster, |path| disk::fill_but(path, RESERVE / 2).unwrap()).await;
 }
 

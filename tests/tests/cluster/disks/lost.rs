@@ -11,8 +11,7 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::setup;
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
-use super::three_without_pings;
-use crate::cluster::{SECOND, broker};
+use crate::cluster::{SECOND, broker, three};
 
 async fn write(client: &Client, at: &TopicPartition, count: usize) {
     let producer = Producer::new(client.clone(), ProducerOptions::default());
@@ -33,7 +32,7 @@ async fn end(client: &Client, at: &TopicPartition) -> Result<Option<Offset>, Str
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_follower_still_has_outlives_the_disks_of_those_in_sync() {
     // The metadata log, with the votes, is elsewhere.
-    let spec = three_without_pings().with("metadata.log.dir", "metadata");
+    let spec = three().with_session_timeout().with("metadata.log.dir", "metadata");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let (client, admin) = (cluster.client(), cluster.admin());
     let topic = NewTopic { assignment: vec![[1, 2, 3].map(broker).to_vec()], ..NewTopic::named("orders") };

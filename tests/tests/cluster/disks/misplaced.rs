@@ -18,9 +18,8 @@ use klamm_tests::{ports, replicas};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use super::directories::until_written;
-use super::three_without_pings;
 use crate::cluster::admin::verbs::Verbs;
-use crate::cluster::{SECOND, broker};
+use crate::cluster::{SECOND, broker, three};
 
 /// Three nodes, and a topic whose partitions node 1 leads if it can.
 struct Scene {
@@ -33,7 +32,7 @@ struct Scene {
 impl Scene {
     async fn start(partitions: usize) -> Self {
         // The votes stay where they are: a restored controller is another matter.
-        let spec = three_without_pings().with("metadata.log.dir", "metadata");
+        let spec = three().with_session_timeout().with("metadata.log.dir", "metadata");
         let cluster = Cluster::start(&spec.combined()).await.unwrap();
         let admin = cluster.admin();
         let assignment = vec![[1, 2, 3].map(broker).to_vec(); partitions];

@@ -103,9 +103,8 @@ async fn a_cordoned_broker_gets_no_replicas(cluster: &Cluster) {
 /// In the end, the settings of broker 3 name no controller that exists.
 #[tokio::test]
 async fn the_only_voter_is_replaced_without_a_change_of_any_file() {
-    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with_default_timeouts().combined();
     // A stall must not fence the broker that takes over, and the restarts wait for the old sessions to expire.
-    let spec = spec.with("klamm.broker.silence.timeout.ms", "0");
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with_session_timeout().combined();
     let mut cluster = Cluster::start(&spec).await.unwrap();
     create_with(&cluster.admin(), "orders", 2, 1).await;
     Verbs::at(&cluster, 1).rows("topic produce orders --value kept").await;

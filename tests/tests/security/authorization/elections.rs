@@ -12,7 +12,7 @@ use crate::security::PATIENCE;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unclean_election_by_the_controller_is_audited() {
     // A stall must not fence broker 1. With long timeouts, the restarted quorum would wait for its election and a session.
-    let spec = ClusterSpec::default().with("klamm.broker.silence.timeout.ms", "0");
+    let spec = ClusterSpec::default().with_session_timeout();
     let mut cluster = Cluster::start(&spec.with("klamm.audit.log.file", "audit")).await.unwrap();
     let configs = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
     let topic = NewTopic {
