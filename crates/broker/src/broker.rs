@@ -45,6 +45,7 @@ use crate::peers::BrokerPeers;
 use crate::peers::silence::Isolation;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::{FetcherConfig, ReplicaFetchers};
+use crate::replication::handover::Handovers;
 use crate::replication::service::ReplicaService;
 use crate::storage::repair::Repairs;
 use crate::tier::TierService;
@@ -299,6 +300,14 @@ impl Broker {
     /// See [`BrokerLifecycle::shut_down`].
     pub async fn release_leaderships(&self, deadline: Deadline) -> Result<(), NotReleased> {
         self.lifecycle.shut_down(deadline).await
+    }
+
+    /// Replicates for a few seconds at most, until no replica that can be elected lacks a record with `acks=1`. Other
+    /// brokers must be able to connect meanwhile.
+    pub async fn drain_replicas(&self, deadline: Deadline) {
+        Handovers { replicas: Arc::clone(&self.replicas), peers: self.peers.clone() }
+            .before_stop(deadline)
+            .await;
     }
 
     /// Hands over the leaderships, stops replication, closes the logs, writes the clean-shutdown marker, and

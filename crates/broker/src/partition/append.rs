@@ -161,13 +161,17 @@ impl PartitionHandle {
     }
 
     /// Stops acknowledging with `acks=1`, because `successor` is elected for `epoch` without a transfer, as happens
-    /// until the upgrade is finalized. Returns whether there is nothing left to wait for.
+    /// until the upgrade is finalized. Without an epoch, one of the two is about to stop, and appends go on. Returns whether
+    /// there is nothing left to wait for.
     pub fn hand_over(&self, successor: BrokerId, epoch: LeaderEpoch) -> bool {
         // A write that hangs may hold the log's lock, and then no follower is served.
         if self.shared.disks.current().hangs_in_writes() {
             return true;
         }
         let Ok(mut state) = self.enter() else { return true };
+        if epoch == LeaderEpoch::NONE {
+            return !state.replica.waits_for(successor);
+        }
         state.successor_epoch = state.successor_epoch.max(epoch);
         let replica = &state.replica;
         replica.leader_epoch() >= epoch || replica.is_failed() || replica.is_drained_to(successor)

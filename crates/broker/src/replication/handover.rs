@@ -1,8 +1,8 @@
-//! Keeps the records that were acknowledged with `acks=1` when a leadership moves during a rolling upgrade.
+//! Keeps the records that were acknowledged with `acks=1` where no transfer does, by waiting until a follower has them.
 //!
-//! Until the upgrade is finalized, the controller replaces a live leader at once. So that leader and its successor both
-//! hold back the metadata until the successor has fetched these records. To the replication protocol that is only late
-//! metadata, so safety does not depend on it.
+//! - A broker that stops can stay eligible, and the quorum may be gone before a leader can change that.
+//! - Until the upgrade is finalized, the controller replaces a live leader at once. So that leader and its successor both
+//!   hold back the metadata. To the replication protocol that is only late metadata, so safety does not depend on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
 
-/// No other metadata is applied meanwhile.
+/// Followers are at most about three seconds of writing behind.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Replicas, each with the epoch in which its next leader is elected.
+/// Replicas, each with the epoch in which its next leader is elected, or none before a stop.
 type Elected = Vec<(PartitionHandle, LeaderEpoch)>;
 
-/// Acknowledges no more records with `acks=1`, and waits until `successor` has the earlier ones.
+/// Waits until `successor` has the records that were acknowledged with `acks=1`.
 pub(crate) async fn until_drained(successor: BrokerId, mut elected: Elected) {
     loop {
         // A partition may be locked by a write that waits for its disk.
@@ -63,15 +63,35 @@ impl MetadataPublisher for Handovers {
             if delta.base().features.is_finalized_for_0_7() {
                 return;
             }
-            let waits = self.elections(delta).into_iter().map(|(pair, elected)| self.wait(pair, elected));
-            if timeout(TIMEOUT, join_all(waits)).await.is_err() {
-                tracing::warn!("leadership moves before the new leader has all records with acks=1");
-            }
+            self.wait_for_all(self.elections(delta), TIMEOUT).await;
         })
     }
 }
 
 impl Handovers {
+    /// Waits until this broker and the others that stay eligible have their leaders' records.
+    pub(crate) async fn before_stop(&self, deadline: Deadline) {
+        let me = self.replicas.node_id();
+        let image = self.replicas.image();
+        let mut eligible: BTreeMap<_, Elected> = BTreeMap::new();
+        for (topic, id, partition) in image.topics.partitions() {
+            let Some(leader) = partition.leader else { continue };
+            let Ok(replica) = self.replicas.partition(topic.id, id) else { continue };
+            let followers = partition.isr.iter().chain(&partition.elr).filter(|broker| **broker != leader);
+            for &follower in followers.filter(|follower| [leader, **follower].contains(&me)) {
+                eligible.entry((leader, follower)).or_default().push((replica.clone(), LeaderEpoch::NONE));
+            }
+        }
+        self.wait_for_all(eligible, TIMEOUT.min(deadline.remaining())).await;
+    }
+
+    async fn wait_for_all(&self, pairs: BTreeMap<(BrokerId, BrokerId), Elected>, time: Duration) {
+        let waits = pairs.into_iter().map(|(pair, elected)| self.wait(pair, elected));
+        if timeout(time, join_all(waits)).await.is_err() && !time.is_zero() {
+            tracing::warn!("a replica that can become the leader still lacks records with acks=1");
+        }
+    }
+
     /// The replicas whose leadership moves between this broker and another live one, by leader and successor.
     fn elections(&self, delta: &MetadataDelta) -> BTreeMap<(BrokerId, BrokerId), Elected> {
         let me = self.replicas.node_id();

@@ -131,3 +131,15 @@ async fn a_successor_that_does_not_fetch_is_awaited_only_for_a_while() {
     leader.until_removed().await;
     assert!(began.elapsed() >= TIMEOUT);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_stops_without_a_transfer_waits_for_its_follower() {
+    let leader = Leader::new().await;
+    let began = Instant::now();
+    let mut drained = Box::pin(leader.broker.drain_replicas(Deadline::after(PATIENCE)));
+    assert!(timeout(20 * CHECK_INTERVAL, &mut drained).await.is_err());
+    assert!(append(&leader.replica).await, "the partition is still served");
+    assert!(leader.fetch(leader.replica.log().log_end_offset()));
+    drained.await;
+    assert!(began.elapsed() < TIMEOUT);
+}

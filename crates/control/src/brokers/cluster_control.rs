@@ -312,8 +312,8 @@ impl<'a> ClusterControl<'a> {
     /// One step of a controlled shutdown. Returns whether the broker may exit now.
     ///
     /// Its leaderships move to other replicas where one can lead; the others stay until it exits. It may exit
-    /// when no leadership is left to move and every other active broker has applied that metadata: until then
-    /// they still direct clients to it.
+    /// when no leadership is left to move and every unfenced broker has applied that metadata: until then
+    /// they still direct clients to it, and count on it for `acks=1`.
     fn shut_down(
         &self,
         draft: &mut Draft,
@@ -337,8 +337,8 @@ impl<'a> ClusterControl<'a> {
             return false;
         }
         let required = liveness.shutdown_offset(registration.id).unwrap_or(last_offset);
-        let others = self.image.cluster.brokers().filter(|other| other.is_active());
-        let mut applied = others.map(|other| liveness.applied(other.id).unwrap_or(Offset(-1)));
+        let unfenced = self.image.cluster.brokers().filter(|broker| !broker.fenced);
+        let mut applied = unfenced.map(|broker| liveness.applied(broker.id).unwrap_or(Offset(-1)));
         if !applied.all(|applied| applied >= required) {
             return false;
         }

@@ -98,7 +98,7 @@ struct Session {
     last_refusal: Option<Timestamp>,
     peer_report: Option<Timestamp>,
     dead: bool,
-    /// The metadata offset that all other active brokers must have applied before this one may exit; set
+    /// The metadata offset that all unfenced brokers must have applied before this one may exit; set
     /// during its shutdown.
     shutdown_offset: Option<Offset>,
     /// While it is fenced: the metadata offset that it must apply to be unfenced.

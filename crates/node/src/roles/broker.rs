@@ -270,6 +270,7 @@ impl BrokerRole {
         if self.broker.lifecycle().state().phase == BrokerPhase::Released {
             tracing::info!("partition leadership moved to other brokers");
         }
+        self.broker.drain_replicas(deadline).await;
         drop(self.bound.take());
         // Group members that wait for a rebalance would keep their connections open.
         self.coordinators.stop().await;

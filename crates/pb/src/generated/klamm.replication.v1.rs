@@ -185,7 +185,7 @@ pub struct FetchedRecords {
     /// The fetch stays pending, and its next answer has the records after these.
     #[prost(message, optional, tag = "7")]
     pub continuation: ::core::option::Option<Continuation>,
-    /// No producer waits for these records, so their flush is not urgent. Leaders before 0.6.0 never set it.
+    /// No producer waits for these records, so their flush is not urgent.
     #[prost(bool, tag = "8")]
     pub is_acknowledged: bool,
 }
@@ -285,7 +285,7 @@ pub struct CleanedOffsetsResponse {
     /// For each partition of the request; all 0 without a sound replica in service.
     #[prost(message, repeated, tag = "2")]
     pub stable: ::prost::alloc::vec::Vec<StableOffsets>,
-    /// For each partition of the request; -1 without a replica in service. Empty before 0.4.0.
+    /// For each partition of the request; -1 without a replica in service.
     #[prost(int64, repeated, tag = "4")]
     pub log_end_offsets: ::prost::alloc::vec::Vec<i64>,
 }
@@ -484,7 +484,7 @@ pub struct ElectedPartition {
     pub topic_id: ::prost::bytes::Bytes,
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// The epoch in which the caller will lead.
+    /// The epoch in which the caller will lead; -1 if it is about to stop, and the leader goes on.
     #[prost(int32, tag = "3")]
     pub leader_epoch: i32,
 }

@@ -80,6 +80,12 @@ impl Leader {
             && self.has_elr(partition)
     }
 
+    /// Whether the replica may be elected without this leader's consent, and lacks records with `acks=1`.
+    pub(crate) fn waits_for(&self, broker: BrokerId, partition: &Partition) -> bool {
+        let is_eligible = self.isr.maximal().contains(&broker) || self.has_elr(partition);
+        is_eligible && !self.is_drained_to(broker, partition)
+    }
+
     /// Whether the replica, if it may be elected, has all records that were acknowledged with `acks=1`. They need not
     /// be flushed: `acks=1` promises no more, and a broker that stops flushes them.
     pub(crate) fn is_drained_to(&self, broker: BrokerId, partition: &Partition) -> bool {

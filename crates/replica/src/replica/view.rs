@@ -97,6 +97,11 @@ impl Replica {
         matches!(&self.role, Role::Leader(leader) if leader.is_drained_to(successor, &self.partition))
     }
 
+    /// Whether this replica leads, and neither it nor `follower` may stop yet (`planned-change-loses-nothing`).
+    pub fn waits_for(&self, follower: BrokerId) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.waits_for(follower, &self.partition))
+    }
+
     /// Whether the log is out of service.
     pub fn is_failed(&self) -> bool {
         matches!(self.role, Role::Failed)

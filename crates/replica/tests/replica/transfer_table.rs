@@ -173,6 +173,21 @@ fn acks_1_below_the_minimum_waits_until_the_elr_is_cleared() {
 }
 
 #[test]
+fn a_stop_waits_for_the_replicas_that_are_eligible_and_lack_records_with_acks_1() {
+    let awaited = |solo: &Solo| [2, 3].map(|id| solo.replica.waits_for(BrokerId(id)));
+    let mut solo = Solo::leading(&[1, 2]);
+    assert_eq!(awaited(&solo), [false; 2]);
+    write(&mut solo, 1);
+    assert_eq!(awaited(&solo), [true, false]);
+    solo.step(alone(2));
+    assert_eq!(awaited(&solo), [true; 2], "either may be in the ELR");
+    solo.fetch(2, 1, 1);
+    assert_eq!(awaited(&solo), [false, true]);
+    solo.step(image(registration(1, &[1], 1, 3)));
+    assert_eq!(awaited(&solo), [false; 2]);
+}
+
+#[test]
 fn without_a_controller_acks_1_below_the_minimum_times_out() {
     let mut solo = Solo::leading(&[1, 2, 3]);
     solo.step(alone(2));

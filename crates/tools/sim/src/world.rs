@@ -388,7 +388,7 @@ impl World {
         if broker.life != life || broker.process.is_none() {
             return;
         }
-        if transfers::gives_up_on_quorum(self, id) {
+        if transfers::gives_up_on_quorum(self, id) && transfers::is_drained(self, id) {
             // It may return after the quorum has fenced it.
             return self.stop(id, 15_000_000);
         }
@@ -516,7 +516,7 @@ impl World {
         if response.is_settled {
             process.settled_until = process.settled_until.max(lease);
         }
-        if response.may_shut_down && process.wants_shutdown {
+        if response.may_shut_down && process.wants_shutdown && transfers::is_drained(self, id) {
             self.stop(id, 2_000_000);
         }
     }

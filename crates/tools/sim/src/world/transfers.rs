@@ -38,6 +38,25 @@ pub(super) fn gives_up_on_quorum(world: &World, id: BrokerId) -> bool {
         && world.broker(id).process.as_ref().is_some_and(has_waited)
 }
 
+/// Whether no running replica that is eligible according to this broker's metadata still waits for its leader's records.
+pub(super) fn is_drained(world: &World, id: BrokerId) -> bool {
+    let Some(process) = world.broker(id).process.as_ref().filter(|_| world.scenario.is_graceful) else {
+        return true;
+    };
+    let image = world.quorum.image(process.applied);
+    image.topics.partitions().all(|(_, partition, known)| {
+        let Some(leader) = known.leader else { return true };
+        let hosted =
+            world.broker(leader).process.as_ref().and_then(|process| process.replicas.get(&partition));
+        let is_awaited = |follower: &BrokerId| {
+            [leader, *follower].contains(&id)
+                && world.broker(*follower).process.is_some()
+                && hosted.is_some_and(|hosted| hosted.replica.waits_for(*follower))
+        };
+        !known.isr.iter().chain(&known.elr).any(is_awaited)
+    })
+}
+
 /// Whether the quorum of a graceful run has yet to commit the topic.
 pub(super) fn needs_quorum(world: &World) -> bool {
     let image = world.quorum.image(world.quorum.committed());
