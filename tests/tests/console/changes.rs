@@ -512,7 +512,8 @@ async fn only_the_shown_offsets_are_used(secured: &Secured, anna: &Session<'_>) 
     }
     assert_eq!(secured.starts().await, [Some(Offset(6)), Some(Offset(5))]);
     let commits = secured.admin.committed_offsets("billing").await.unwrap();
-    assert_eq!(Vec::from_iter(commits.values().map(|commit| commit.offset)), [Offset(6), Offset(5)]);
+    // The third partition was added by an earlier step, and had no commit.
+    assert_eq!(Vec::from_iter(commits.values().map(|commit| commit.offset.0)), [6, 5, 0]);
 }
 
 async fn an_outdated_preview_changes_nothing(secured: &Secured, anna: &Session<'_>) {

@@ -22,7 +22,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 
 use crate::app::App;
 use crate::auth::proxy::{self, PublicUrl, host_name};
-use crate::auth::sessions::{CHECK_INTERVAL, Site};
+use crate::auth::sessions::{CHECK_INTERVAL, Site, is_refused_login};
 use crate::html::page::{Problem, Section};
 use crate::html::text::urlencoded;
 
@@ -71,7 +71,7 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
             serve(&site, request, next).await
         }
         Err(Rejection::NoLogin { to }) => to_login(&to),
-        Err(Rejection::NoToken(problem)) => {
+        Err(Rejection::Unverified(problem)) => {
             let logout_url = site.single_sign_on().and_then(|proxy| proxy.logout_url()).map(str::to_owned);
             Problem { logout_url, ..problem }.into_response()
         }
@@ -136,7 +136,7 @@ async fn explained(response: Response) -> Response {
 #[derive(Debug)]
 enum Rejection {
     NoLogin { to: String },
-    NoToken(Problem),
+    Unverified(Problem),
     Foreign { message: String, advice: &'static str },
 }
 
@@ -154,15 +154,12 @@ async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> 
     }
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let visitor = match site.single_sign_on() {
-        None => {
-            let interval = if is_read { CHECK_INTERVAL } else { Duration::ZERO };
-            match site.visitor(session_of(headers)) {
-                Some(app) if Box::pin(site.has_session(&app, interval)).await => Some(app),
-                _ => None,
-            }
-        }
+        None => match site.visitor(session_of(headers)) {
+            Some(app) if !is_read || Box::pin(site.has_session(&app, CHECK_INTERVAL)).await => Some(app),
+            _ => None,
+        },
         Some(_) if PUBLIC.contains(&request.uri().path()) => None,
-        Some(proxy) => Some(Box::pin(site.bearer_of(proxy, headers)).await.map_err(Rejection::NoToken)?),
+        Some(proxy) => Some(Box::pin(site.bearer_of(proxy, headers)).await.map_err(Rejection::Unverified)?),
     };
     let token = match visitor {
         Some(app) => {
@@ -190,6 +187,16 @@ async fn admit(site: &Site, mut request: Request) -> Result<Request, Rejection> 
                     page again."
                 .into(),
         );
+    }
+    let is_change = site.has_login_form() && !["/login", "/logout"].contains(&parts.uri.path());
+    if let Some(app) = parts.extensions.get::<App>().filter(|_| is_change) {
+        Box::pin(site.check_password(app)).await.map_err(|error| match is_refused_login(&error) {
+            true => Rejection::NoLogin { to: String::new() },
+            false => {
+                let message = format!("the cluster could not check your password: {error}");
+                Rejection::Unverified(Problem::new(StatusCode::BAD_GATEWAY, message, UNCHANGED))
+            }
+        })?;
     }
     Ok(Request::from_parts(parts, Body::from(form)))
 }

@@ -26,7 +26,7 @@ use crate::html::token::Token;
 const IDLE_MAX: Duration = Duration::from_secs(12 * 3600);
 /// How long a check of a session's password counts for pages. Open connections outlive a change of the password.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a request waits for that check.
+/// How long a page waits for that check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an unused token keeps its connections once its user has another. It can log in again.
 const REPLACED_IDLE_MAX: Duration = Duration::from_secs(30);
@@ -160,8 +160,7 @@ impl Site {
         }
     }
 
-    /// Whether the session of `app` still lives. Its password is tried on a new connection, unless that was done within
-    /// `interval`. If the cluster refuses it, all sessions with that password end.
+    /// Whether the session of `app` still lives. Its password is checked, unless that was done within `interval`.
     pub(crate) async fn has_session(&self, app: &App, interval: Duration) -> bool {
         let Access::Login(sessions) = &*self.access else { return true };
         let is_its = |session: &&mut Session| session.is_alive() && session.app.token() == app.token();
@@ -171,15 +170,21 @@ impl Site {
         if !self.has_login_form() || checked.elapsed() < interval {
             return true;
         }
-        let cluster = app.cluster().apart();
-        let result = timeout(CHECK_TIMEOUT, cluster.metadata(Some(&[]))).await;
-        if matches!(&result, Ok(Err(error)) if is_refused_login(error)) {
-            self.forget(app);
-        }
+        // During an outage, pages show what is known.
+        drop(timeout(CHECK_TIMEOUT, self.check_password(app)).await);
         let mut sessions = sessions.lock();
         let Some(session) = sessions.values_mut().find(is_its) else { return false };
         session.checked = Instant::now();
         true
+    }
+
+    /// Tries the password on a new connection. If the cluster refuses it, all sessions with that password end.
+    pub(crate) async fn check_password(&self, app: &App) -> Result<(), ClientError> {
+        let result = app.cluster().apart().metadata(Some(&[])).await;
+        if result.as_ref().is_err_and(is_refused_login) {
+            self.forget(app);
+        }
+        result.map(drop)
     }
 
     /// The cluster as each user sees it. Sessions that have expired are forgotten, with their passwords.
