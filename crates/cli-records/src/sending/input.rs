@@ -4,6 +4,8 @@ use std::io::{self, BufRead};
 
 use tokio::sync::mpsc;
 
+use crate::process::say;
+
 /// The most lines that are read and not sent yet.
 const LINES_MAX: usize = 1_024;
 
@@ -19,7 +21,14 @@ impl Input {
         let (sender, lines) = mpsc::channel(LINES_MAX);
         std::thread::spawn(move || {
             let mut stdin = io::stdin().lock();
+            let mut is_first = line_end == b"\n";
             while let Some(line) = next_line(&mut stdin, &line_end).transpose() {
+                // Records such as HL7 messages contain CR, so it is no error.
+                if std::mem::take(&mut is_first) && line.as_ref().is_ok_and(|line| line.contains(&b'\r')) {
+                    say(
+                        "line 1 contains CR, which ends no record; if it should, convert the input with tr '\\r' '\\n'",
+                    );
+                }
                 let is_error = line.is_err();
                 if sender.blocking_send(line).is_err() || is_error {
                     return;
@@ -46,10 +55,6 @@ pub(crate) fn next_line(input: &mut impl BufRead, end: &[u8]) -> io::Result<Opti
     let last = end.last().copied().unwrap_or(b'\n');
     loop {
         if input.read_until(last, &mut line)? == 0 {
-            if end == b"\n" && has_cr_line_ends(&line) {
-                let message = "its lines end with CR alone; convert them with `tr '\\r' '\\n'`";
-                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-            }
             return Ok((!line.is_empty()).then_some(line));
         }
         if line.ends_with(end) {
@@ -61,12 +66,6 @@ pub(crate) fn next_line(input: &mut impl BufRead, end: &[u8]) -> io::Result<Opti
             return Ok(Some(line));
         }
     }
-}
-
-/// Whether input without a line feed is text of several lines, which would become one record.
-fn has_cr_line_ends(rest: &[u8]) -> bool {
-    let is_text = |text: &str| !text.contains(|c: char| c.is_control() && !c.is_whitespace());
-    str::from_utf8(rest).is_ok_and(|text| text.trim_end().contains('\r') && is_text(text))
 }
 
 #[cfg(test)]
@@ -84,17 +83,5 @@ mod tests {
         assert_eq!(lines(b"a\nb\0c\0", b"\0"), [b"a\nb".to_vec(), b"c".to_vec()]);
         assert_eq!(lines(b"a;b;;c", b";;"), [b"a;b".to_vec(), b"c".to_vec()]);
         assert!(lines(b"", b"\n").is_empty());
-    }
-
-    #[test]
-    fn text_whose_lines_end_with_cr_is_refused() {
-        for mut text in [&b"a\rb"[..], b"a\rb\r"] {
-            assert!(next_line(&mut text, b"\n").unwrap_err().to_string().contains("CR alone"));
-        }
-        for one in [&b"a\r"[..], b"\0\rb", b"\xff\rb"] {
-            assert_eq!(lines(one, b"\n"), [one]);
-        }
-        assert_eq!(lines(b"a\rb\n", b"\n"), [b"a\rb"]);
-        assert_eq!(lines(b"a\rb", b"\r"), [b"a", b"b"]);
     }
 }

@@ -180,3 +180,14 @@ fn a_group_without_offsets_is_not_shifted() {
     assert_eq!(done(&mut cluster.tool("kafka-consumer-groups.sh -list")), "");
     assert_eq!(done(&mut cluster.tool("kafka-topics.sh -list -topic orders")), "orders\n");
 }
+
+#[test]
+fn input_whose_lines_may_end_with_cr_gets_a_warning() {
+    let cluster = Cluster::start();
+    cluster.done(&words("topic create orders"));
+    for (input, is_suspect) in [("a\rb\r", true), ("a\rb\r\n", true), ("a\r\nb\r\n", false)] {
+        let output = cluster.with_input(&words("topic produce orders"), input);
+        assert!(output.status.success(), "{input:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("contains CR"), is_suspect, "{input:?}");
+    }
+}
