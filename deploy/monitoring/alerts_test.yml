@@ -73,8 +73,8 @@ tests:
   - name: a group that is slower than its producers, and one that catches up
     interval: 1m
     input_series:
-      - {series: 'klamm_group_lag{group="slow", topic="t", partition="0"}', values: "2000+10x60"}
-      - {series: 'klamm_group_lag{group="quick", topic="t", partition="0"}', values: "9000-10x60"}
+      - {series: 'klamm_group_topic_lag{group="slow", topic="t"}', values: "2000+10x60"}
+      - {series: 'klamm_group_topic_lag{group="quick", topic="t"}', values: "9000-10x60"}
     alert_rule_test:
       - eval_time: 50m
         alertname: KlammGroupFallsBehind

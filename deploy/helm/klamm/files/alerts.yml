@@ -119,11 +119,9 @@ groups:
           summary: "{{ $labels.instance }} is at its limit, and slows down its largest clients"
           runbook: "docs/operate/findings.md#overloaded"
       - alert: KlammGroupFallsBehind
-        # Brokers before 0.6.0 have only klamm_group_lag.
         expr: >-
-          (sum by (cluster, namespace, klamm_cluster, group) (klamm_group_topic_lag) or sum by (cluster, namespace, klamm_cluster, group) (klamm_group_lag)) > 1000
-          and (sum by (cluster, namespace, klamm_cluster, group) (deriv(klamm_group_topic_lag[15m]))
-          or sum by (cluster, namespace, klamm_cluster, group) (deriv(klamm_group_lag[15m]))) > 0
+          sum by (cluster, namespace, klamm_cluster, group) (klamm_group_topic_lag) > 1000
+          and sum by (cluster, namespace, klamm_cluster, group) (deriv(klamm_group_topic_lag[15m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
