@@ -29,9 +29,9 @@ fn drain(cluster: &mut Cluster, drained: &[i32]) -> (Option<i32>, Vec<i32>, Vec<
 /// Repeats the request of a broker to shut down, and returns whether it may exit.
 fn stop(cluster: &mut Cluster, id: i32) -> bool {
     (0..3).any(|_| {
-        let active: Vec<_> =
-            cluster.image.cluster.brokers().filter(|it| it.is_active()).map(|it| it.id.0).collect();
-        active.into_iter().for_each(|other| _ = cluster.heartbeat(other));
+        let unfenced: Vec<_> =
+            cluster.image.cluster.brokers().filter(|it| !it.fenced).map(|it| it.id.0).collect();
+        unfenced.into_iter().for_each(|other| _ = cluster.heartbeat(other));
         cluster.heartbeat_as(id, cluster.epoch(id), false, true).expect("it is registered").may_shut_down
     })
 }
@@ -79,6 +79,12 @@ fn the_successors_of_a_broker_are_spread() {
 fn a_successor_that_stops_is_replaced() {
     let mut cluster = cluster(2);
     stop(&mut cluster, 1);
+    for _ in 0..3 {
+        cluster.heartbeat(3);
+        cluster.heartbeat(4);
+        let response = cluster.heartbeat_as(2, cluster.epoch(2), false, true).expect("it is registered");
+        assert!(!response.may_shut_down, "the leader, which stops too, still counts on it");
+    }
     assert!(stop(&mut cluster, 2));
     assert!(!stop(&mut cluster, 1));
     assert_eq!(transfer(&cluster), Some((Some(3), true)));
