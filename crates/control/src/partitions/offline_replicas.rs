@@ -98,7 +98,11 @@ impl ReplicationControl<'_> {
                 .and_then(|located| self.after(&draft).without_room(located, broker, replacement, newcomers));
             record.into_iter().for_each(|record| draft.push(record));
         }
-        let marked: Vec<_> = marked.into_iter().collect();
+        // The change of leader may have completed a reassignment that removes the replica.
+        let is_kept = |&(topic, partition): &(TopicId, PartitionId)| {
+            draft.image().topics.partition(topic, partition).is_some_and(|now| now.replicas.contains(&broker))
+        };
+        let marked: Vec<_> = marked.into_iter().filter(is_kept).collect();
         for replicas in marked.chunks(ReplicasOffline::REPLICAS_MAX) {
             let replicas = replicas.to_vec();
             draft.push(MetadataRecord::ReplicasOffline(ReplicasOffline { broker, epoch, replicas }));

@@ -178,6 +178,16 @@ fn a_reassignment_removes_the_leader_when_it_has_drained() {
 }
 
 #[test]
+fn a_leader_that_loses_its_replica_while_it_drains_completes_the_reassignment() {
+    let mut cluster = cluster(2);
+    cluster.reassign("t", Some(&[4, 2, 3])).unwrap();
+    cluster.set_isr("t", &[1, 2, 3, 4]);
+    assert_eq!(cluster.lose(1, &[("t", 0)]), 0, "no replica is left to mark as offline");
+    let partition = cluster.partition("t", 0);
+    assert_eq!((partition.leader, &partition.replicas), (Some(b(4)), &ids(&[4, 2, 3])));
+}
+
+#[test]
 fn a_cancelled_reassignment_drains_an_added_replica_that_leads() {
     let mut cluster = cluster(2);
     cluster.start(5);
