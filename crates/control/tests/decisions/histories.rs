@@ -207,9 +207,15 @@ impl History {
                 && partition.replicas.contains(&b(id))
                 && !image.offline.contains(b(id), replica.topic, replica.partition)
         };
-        let expected = report.replicas.iter().filter(|replica| is_new(replica)).count();
+        let new: Vec<_> = report.replicas.iter().filter(|replica| is_new(replica)).collect();
         let result = self.cluster.replication().replicas_offline(&report, &[]).expect("it is registered");
-        assert_eq!(self.cluster.commit(result), expected, "{report:?}");
+        let marked = self.cluster.commit(result);
+        // An election can complete a reassignment that removes the replica.
+        let is_kept = |replica: &&OfflineReplica| {
+            let partition = self.cluster.image.topics.partition(replica.topic, replica.partition);
+            partition.expect("it exists").replicas.contains(&b(id))
+        };
+        assert_eq!(marked, new.into_iter().filter(is_kept).count(), "{report:?}");
         let again = self.cluster.replication().replicas_offline(&report, &[]).expect("it is registered");
         assert!(again.records.is_empty(), "what is known changes nothing: {again:?}");
         for replica in report.replicas.iter().filter(|_| !stale) {
