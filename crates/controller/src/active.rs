@@ -33,7 +33,7 @@ mod settings;
 mod trash_log;
 
 pub(crate) use cluster_clock::ClockReport;
-pub(crate) use controller::{ActiveController, leader_location};
+pub(crate) use controller::{ActiveController, hint, leader_location};
 pub(crate) use handle::{ControllerHandle, DecisionContext};
 pub(crate) use heartbeats::Heartbeat;
 pub(crate) use quorum::{LAG_MAX, QuorumView, ReplicaView, VoterChange};

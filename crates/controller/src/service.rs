@@ -47,7 +47,7 @@ use crate::detection::until_acknowledged;
 use crate::last_contact::LastContact;
 use crate::options::BootstrapServers;
 use crate::raft::transport::RaftTransport;
-use crate::raft::{DeadLeader, LogReader, Raft, SnapshotStore};
+use crate::raft::{DeadLeader, LogReader, Raft, SnapshotStore, WatchReceiver as _};
 use crate::status::ControllerStatus;
 use crate::voter_recovery::VoterRecoveryWatch;
 
@@ -100,7 +100,8 @@ impl ServiceDependencies {
 
     /// The status that a controller returns while it is not active.
     fn not_active(&self) -> Status {
-        ControllerError::NotActive { hint: self.status.borrow().leader.clone() }.into()
+        ControllerError::NotActive { hint: crate::active::hint(&self.raft.server_metrics().borrow_watched()) }
+            .into()
     }
 }
 

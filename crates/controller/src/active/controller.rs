@@ -219,7 +219,7 @@ impl ActiveController {
     }
 
     fn not_active(&self) -> ControllerError {
-        ControllerError::NotActive { hint: leader_location(&self.raft.server_metrics().borrow_watched()) }
+        ControllerError::NotActive { hint: hint(&self.raft.server_metrics().borrow_watched()) }
     }
 
     async fn on_session(&mut self, event: SessionEvent) {
@@ -368,7 +368,19 @@ fn led_term(metrics: &ServerMetrics) -> Option<u64> {
 
 /// The leader and its address, as far as Raft knows.
 pub(crate) fn leader_location(metrics: &ServerMetrics) -> Option<ControllerLocation> {
-    let id = metrics.current_leader?;
+    location(metrics, metrics.current_leader?)
+}
+
+/// Where a caller should try next. A removed voter hears from no leader, but a broker may know no other controller. So it
+/// names its successor, if that is the only voter.
+pub(crate) fn hint(metrics: &ServerMetrics) -> Option<ControllerLocation> {
+    match Vec::from_iter(metrics.membership_config.membership().voter_ids())[..] {
+        [only] if only != metrics.id => location(metrics, only),
+        _ => leader_location(metrics),
+    }
+}
+
+fn location(metrics: &ServerMetrics, id: u64) -> Option<ControllerLocation> {
     let node = metrics.membership_config.membership().get_node(&id)?;
     let node_id = BrokerId(i32::try_from(id).ok()?);
     Some(ControllerLocation { node_id, address: NodeAddress::new(node.host.clone(), node.port) })

@@ -128,6 +128,20 @@ fn a_node_joins_and_another_leaves_while_changes_go_on() {
 }
 
 #[test]
+fn the_only_voter_names_its_successor_after_it_was_removed() {
+    let mut cluster = Cluster::start(1);
+    cluster.prepare(4);
+    cluster.start_node(4);
+    assert_eq!(cluster.add_voter(4), None);
+    assert_eq!(cluster.remove_voter(1, [0; 16]), None);
+    cluster.wait_for(4, |status| status.is_active);
+    cluster.wait_for(1, |status| !status.is_active);
+    let error = cluster.submit_to(1, set("m", "k", "v")).unwrap_err();
+    let RpcError::NotActiveController { hint: Some(hint) } = error else { panic!("{error}") };
+    assert_eq!(hint.address, cluster.addresses[&4]);
+}
+
+#[test]
 fn a_node_replaces_a_voter_that_is_permanently_gone() {
     let mut cluster = Cluster::start(3);
     accepted(cluster.submit(set("m", "k", "1")));
